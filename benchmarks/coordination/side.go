@@ -80,7 +80,7 @@ func (s *side) close() {
 }
 
 func startNATS(n int) (*side, error) {
-	servers, err := bench.StartSyncedServers(n, 0)
+	servers, err := bench.StartSyncedServers(n)
 	if err != nil {
 		return nil, err
 	}

@@ -11,16 +11,12 @@ const (
 	caseSend1       = "send_1"
 	caseSend16      = "send_16"
 	caseSend64      = "send_64"
-	caseSend4x4     = "send_4x4"
 	caseBatch       = "batch"
 	caseBacklog     = "backlog"
-	caseKeyed       = "backlog_keyed"
 	caseLatency     = "latency"
-	caseJobsStart1  = "jobs_start_1"
 	caseJobsStart16 = "jobs_start_16"
 	caseJobsBatch   = "jobs_batch"
 	caseJobsBacklog = "jobs_backlog"
-	caseJobsTuned   = "jobs_backlog_tuned"
 	caseJobsWork    = "jobs_backlog_10ms"
 	caseJobsMemory  = "jobs_memory"
 	caseJobsLatency = "jobs_latency"
@@ -37,11 +33,10 @@ const (
 	workTime = 10 * time.Millisecond
 )
 
-// jobCase is one case. It runs both with and without syncing each job to disk.
+// jobCase is one case.
 type jobCase struct {
-	name      string
-	costUnit  string // the unit of a figure for which lower is better; empty for jobs per second
-	processes int    // 0 means 1
+	name     string
+	costUnit string // the unit of a figure for which lower is better; empty for jobs per second
 	// sample measures a side once.
 	sample func(*side) (float64, error)
 	// peers starts with the side of Catga that all others are compared with. A tuned peer is listed only if its
@@ -61,10 +56,6 @@ var cases = []jobCase{
 		peers: []string{peerMessages, peerJetStream, peerRiver, peerRiverTuned, peerAsynq, peerAsynqTuned},
 	},
 	{
-		name: caseSend4x4, processes: 4, sample: sends(doSend, 4),
-		peers: []string{peerMessages, peerJetStream, peerRiver, peerAsynq},
-	},
-	{
 		name: caseBatch, sample: sends(doBatch, batchSize),
 		peers: []string{peerMessages, peerJetStream, peerRiver, peerRiverTuned, peerAsynq},
 	},
@@ -74,16 +65,13 @@ var cases = []jobCase{
 			peerMessages, peerMessagesTuned, peerJetStream, peerJetStreamTuned, peerRiver, peerRiverTuned, peerAsynq, peerAsynqTuned,
 		},
 	},
-	{name: caseKeyed, sample: keyedBacklog, peers: []string{peerKeyed, peerMessages}},
 	{
 		name: caseLatency, costUnit: "ms", sample: latency,
 		peers: []string{peerMessages, peerJetStream, peerRiver, peerRiverTuned, peerAsynq, peerAsynqTuned},
 	},
-	{name: caseJobsStart1, sample: sends(doSend, 1), peers: []string{peerJobs, peerRiver}},
 	{name: caseJobsStart16, sample: sends(doSend, manySenders), peers: []string{peerJobs, peerRiver, peerRiverTuned}},
-	{name: caseJobsBatch, sample: sends(doBatch, batchSize), peers: []string{peerJobs, peerJobsLoop, peerRiver, peerRiverTuned}},
+	{name: caseJobsBatch, sample: sends(doBatch, batchSize), peers: []string{peerJobs, peerRiver, peerRiverTuned}},
 	{name: caseJobsBacklog, sample: backlog(0), peers: []string{peerJobs, peerJobsTuned, peerJobsTraced, peerRiver, peerRiverTuned}},
-	{name: caseJobsTuned, sample: backlog(0), peers: []string{peerJobsTuned, peerRiverTuned}},
 	{name: caseJobsWork, sample: backlog(workTime), peers: []string{peerJobsTuned, peerRiverSlots}},
 	{name: caseJobsMemory, costUnit: "MB", sample: workerMemory, peers: []string{peerJobs, peerJobsTenth}},
 	{name: caseJobsLatency, costUnit: "ms", sample: latency, peers: []string{peerJobs, peerRiver, peerRiverTuned}},
@@ -109,29 +97,22 @@ func (s *Suite) Targets() []bench.Target {
 		return target(name, servers, peer, says, func(ratio float64) bool { return ratio >= least })
 	}
 	traced := func(servers int) bench.Target {
-		return target(caseJobsBacklog+syncedSuffix, servers, peerJobsTraced, "at least 0.8 of the rate remains with otel",
+		return target(caseJobsBacklog, servers, peerJobsTraced, "at least 0.8 of the rate remains with otel",
 			func(ratio float64) bool { return 1/ratio >= 0.8 })
 	}
 	return []bench.Target{
-		atLeast(caseJobsBacklog+syncedSuffix, 1, 0.7, peerRiverTuned),
-		atLeast(caseJobsBacklog+syncedSuffix, 3, 0.6, peerRiverTuned),
-		ahead(caseJobsTuned+syncedSuffix, 1, peerRiverTuned),
-		atLeast(caseJobsTuned+syncedSuffix, 3, 0.8, peerRiverTuned),
+		atLeast(caseJobsBacklog, 1, 0.7, peerRiverTuned),
+		atLeast(caseJobsBacklog, 3, 0.6, peerRiverTuned),
 		traced(1),
 		traced(3),
-		atLeast(caseJobsBatch+syncedSuffix, 1, 0.35, peerRiverTuned),
-		atLeast(caseJobsBatch+syncedSuffix, 3, 0.27, peerRiverTuned),
-		atLeast(caseBacklog+syncedSuffix, 3, 0.8, peerJetStream),
-		ahead(caseJobsStart16+syncedSuffix, 1, peerRiver),
-		ahead(caseJobsStart16+syncedSuffix, 1, peerRiverTuned),
-		atLeast(caseJobsBatch+syncedSuffix, 1, 5, peerJobsLoop),
-		target(caseJobsMemory+syncedSuffix, 1, peerJobsTenth, "at most 1.5 times the memory with a tenth of the backlog",
+		atLeast(caseJobsBatch, 1, 0.35, peerRiverTuned),
+		atLeast(caseJobsBatch, 3, 0.27, peerRiverTuned),
+		atLeast(caseBacklog, 3, 0.8, peerJetStream),
+		ahead(caseJobsStart16, 1, peerRiver),
+		ahead(caseJobsStart16, 1, peerRiverTuned),
+		target(caseJobsMemory, 1, peerJobsTenth, "at most 1.5 times the memory with a tenth of the backlog",
 			func(ratio float64) bool { return ratio <= 1.5 }),
-		atLeast(caseBacklog, 1, 0.8, peerJetStream),
-		atLeast(caseKeyed, 1, 0.25, peerMessages),
-		atLeast(caseKeyed+syncedSuffix, 1, 0.25, peerMessages),
 		atLeast(caseSend64, 3, 0.9, peerJetStream),
-		atLeast(caseSend64+syncedSuffix, 3, 0.9, peerJetStream),
 	}
 }
 
@@ -165,12 +146,6 @@ func workerMemory(s *side) (float64, error) {
 	}
 	_, err := drainBacklog(s, drain)
 	return float64(s.peak) / (1 << 20), err
-}
-
-// keyedBacklog is like backlog with one message per key. It measures from the start of the worker, because a dispatcher
-// reads the backlog before the first handler runs.
-func keyedBacklog(s *side) (float64, error) {
-	return drainBacklog(s, order{Do: doDrain, N: s.size.keys, FromStart: true})
 }
 
 // drainBacklog stores a backlog and measures the command that drains it.

@@ -13,24 +13,22 @@ import (
 const getPostgres = "apt-get install postgresql"
 
 // startPostgres starts one PostgreSQL server.
-func startPostgres(ctx context.Context, synced bool) (*server, error) {
-	return startPrimary(ctx, "synchronous_commit="+formatSwitch(synced))
+func startPostgres(ctx context.Context) (*server, error) {
+	return startPrimary(ctx, "synchronous_commit=on")
 }
 
-// startPostgresPair starts a primary with a synchronous standby. No value of synchronous_commit waits for a standby
-// without also waiting for the primary's disk, so the pair that does not sync each commit runs with fsync=off.
-func startPostgresPair(ctx context.Context, synced bool) (*server, error) {
+// startPostgresPair starts a primary with a synchronous standby.
+func startPostgresPair(ctx context.Context) (*server, error) {
 	basebackup, err := find("pg_basebackup", getPostgres)
 	if err != nil {
 		return nil, err
 	}
-	fsync := "fsync=" + formatSwitch(synced)
-	primary, err := startPrimary(ctx, fsync, "synchronous_commit=on", "synchronous_standby_names=standby")
+	primary, err := startPrimary(ctx, "synchronous_commit=on", "synchronous_standby_names=standby")
 	if err != nil {
 		return nil, err
 	}
 	copyData := []string{basebackup, "-D", "data", "-d", primary.url, "--checkpoint=fast", "--write-recovery-conf", "--no-sync"}
-	standby, err := startPostgresFrom(ctx, copyData, fsync, "cluster_name=standby")
+	standby, err := startPostgresFrom(ctx, copyData, "cluster_name=standby")
 	if err == nil {
 		primary.others = []*server{standby}
 		err = awaitRow(ctx, primary.url, "SELECT FROM pg_stat_replication WHERE state = 'streaming' AND sync_state = 'sync'")
@@ -90,11 +88,4 @@ func awaitRow(ctx context.Context, url, query string) error {
 	}
 	defer pool.Close()
 	return until(ctx, func() (bool, error) { return pool.QueryRow(ctx, query).Scan() == nil, nil })
-}
-
-func formatSwitch(on bool) string {
-	if on {
-		return "on"
-	}
-	return "off"
 }

@@ -68,11 +68,9 @@ type endpoint struct {
 const (
 	peerMessages       = "messages"
 	peerMessagesTuned  = "messages tuned"
-	peerKeyed          = "keyed messages"
 	peerJobs           = "jobs"
 	peerJobsTuned      = "jobs tuned"
 	peerJobsTraced     = "jobs with otel"
-	peerJobsLoop       = "jobs in a loop"
 	peerJobsTenth      = "a tenth of the jobs"
 	peerJetStream      = "jetstream"
 	peerJetStreamTuned = "jetstream tuned"
@@ -87,11 +85,9 @@ const (
 var peers = map[string]peer{
 	peerMessages:       {serverCatga, openMessages()},
 	peerMessagesTuned:  {serverCatga, openMessages(cluster.Concurrency(tunedSlots))},
-	peerKeyed:          {serverCatga, openKeyed},
 	peerJobs:           {serverCatga, openJobs()},
 	peerJobsTuned:      {serverCatga, openJobs(cluster.Concurrency(tunedSlots))},
 	peerJobsTraced:     {serverCatga, openTracedJobs},
-	peerJobsLoop:       {serverCatga, openJobsLoop},
 	peerJobsTenth:      {serverCatga, openJobs()},
 	peerJetStream:      {serverNATS, openJetStream(false)},
 	peerJetStreamTuned: {serverNATS, openJetStream(true)},

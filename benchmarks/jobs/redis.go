@@ -16,12 +16,12 @@ import (
 
 // startRedis starts Redis with an append-only file, and with a replica if the environment is replicated.
 func startRedis(ctx context.Context, env environment) (*server, error) {
-	primary, err := startRedisProcess(ctx, env.synced, "role:master", "--repl-diskless-sync-delay", "0")
+	primary, err := startRedisProcess(ctx, "role:master", "--repl-diskless-sync-delay", "0")
 	if err != nil || env.servers == 1 {
 		return primary, err
 	}
 	host, port, _ := net.SplitHostPort(primary.url)
-	replica, err := startRedisProcess(ctx, env.synced, "master_link_status:up", "--replicaof", host, port)
+	replica, err := startRedisProcess(ctx, "master_link_status:up", "--replicaof", host, port)
 	if err != nil {
 		primary.stop()
 		return nil, fmt.Errorf("replica: %w", err)
@@ -31,7 +31,7 @@ func startRedis(ctx context.Context, env environment) (*server, error) {
 }
 
 // startRedisProcess starts one server, and waits until its INFO contains the line ready.
-func startRedisProcess(ctx context.Context, synced bool, ready string, args ...string) (*server, error) {
+func startRedisProcess(ctx context.Context, ready string, args ...string) (*server, error) {
 	path, err := find("redis-server", "apt-get install redis-server")
 	if err != nil {
 		return nil, err
@@ -44,11 +44,7 @@ func startRedisProcess(ctx context.Context, synced bool, ready string, args ...s
 	if err != nil {
 		return nil, err
 	}
-	fsync := "everysec"
-	if synced {
-		fsync = "always"
-	}
-	common := []string{"--bind", "127.0.0.1", "--port", fmt.Sprint(ports[0]), "--save", "", "--appendonly", "yes", "--appendfsync", fsync}
+	common := []string{"--bind", "127.0.0.1", "--port", fmt.Sprint(ports[0]), "--save", "", "--appendonly", "yes", "--appendfsync", "always"}
 	if err := p.start(path, slices.Concat(common, args)...); err != nil {
 		return nil, p.failed(err)
 	}

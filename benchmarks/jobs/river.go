@@ -102,7 +102,7 @@ func startRiver(ctx context.Context, env environment) (*server, error) {
 	if env.servers > 1 {
 		start = startPostgresPair
 	}
-	srv, err := start(ctx, env.synced)
+	srv, err := start(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -12,26 +12,14 @@ import (
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 )
 
-// environment is the durability and the distance of all servers of a run.
+// environment is the replication and the distance of all servers of a run.
 type environment struct {
 	// servers is the number of NATS servers. If it is above 1, PostgreSQL and Redis have one replica each, which is as
 	// many as must confirm a write in a NATS cluster of three.
 	servers int
-	// synced makes the servers sync each job to disk before they acknowledge it.
-	synced bool
 	// roundTrip is added between clients and their server, but not between the servers that replicate a job.
 	roundTrip time.Duration
 }
-
-func (e environment) caseName(c jobCase) string {
-	if e.synced {
-		return c.name + syncedSuffix
-	}
-	return c.name
-}
-
-// syncEvery is how often servers sync to disk in the cases that do not sync each job.
-const syncEvery = time.Second
 
 // server is a running server that clients connect to.
 type server struct {

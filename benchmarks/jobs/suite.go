@@ -18,8 +18,6 @@ import (
 const (
 	suiteName     = "jobs"
 	defaultRounds = 5
-	// syncedSuffix marks the cases in which each job is synced to disk before it is acknowledged.
-	syncedSuffix = "_synced"
 )
 
 // Suite is the suite "jobs".
@@ -37,7 +35,6 @@ type Suite struct {
 type size struct {
 	sample  time.Duration // approximate duration
 	backlog int           // minimum number of jobs in a backlog
-	keys    int           // number of keys, and of messages, in a keyed backlog
 	large   int           // number of jobs in the backlog of caseJobsMemory
 	latency int           // number of jobs whose latency is measured
 }
@@ -52,10 +49,8 @@ func (s *Suite) Flags(flags *flag.FlagSet) {
 // Cases implements bench.Suite.
 func (s *Suite) Cases() []string {
 	var names []string
-	for _, suffix := range []string{"", syncedSuffix} {
-		for _, c := range cases {
-			names = append(names, c.name+suffix)
-		}
+	for _, c := range cases {
+		names = append(names, c.name)
 	}
 	return names
 }
@@ -76,21 +71,16 @@ func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options)
 	if err != nil {
 		return err
 	}
-	for _, synced := range []bool{false, true} {
-		env := environment{servers: count, synced: synced, roundTrip: s.roundTrip}
-		var wanted []jobCase
-		for _, c := range cases {
-			if opts.Wants(env.caseName(c)) {
-				others := slices.DeleteFunc(slices.Clone(c.peers[1:]), func(p string) bool { return !slices.Contains(selected, p) })
-				c.peers = slices.Concat(c.peers[:1], others)
-				wanted = append(wanted, c)
-			}
-		}
-		if err := s.runAll(ctx, out, wanted, env, cmp.Or(opts.Rounds, defaultRounds)); err != nil {
-			return err
+	env := environment{servers: count, roundTrip: s.roundTrip}
+	var wanted []jobCase
+	for _, c := range cases {
+		if opts.Wants(c.name) {
+			others := slices.DeleteFunc(slices.Clone(c.peers[1:]), func(p string) bool { return !slices.Contains(selected, p) })
+			c.peers = slices.Concat(c.peers[:1], others)
+			wanted = append(wanted, c)
 		}
 	}
-	return nil
+	return s.runAll(ctx, out, wanted, env, cmp.Or(opts.Rounds, defaultRounds))
 }
 
 // selectPeers returns the peers that -beside selects.
@@ -133,7 +123,7 @@ func (s *Suite) runAll(ctx context.Context, out *bench.Printer, wanted []jobCase
 			running[kind] = srv
 		}
 		if err := s.compare(ctx, out, c, env, running, rounds); err != nil {
-			return fmt.Errorf("%s: %w", env.caseName(c), err)
+			return fmt.Errorf("%s: %w", c.name, err)
 		}
 	}
 	return nil
@@ -163,7 +153,7 @@ func (s *Suite) compare(
 		if srv == nil {
 			continue
 		}
-		side, err := openSide(name, srv, max(c.processes, 1), s.size)
+		side, err := openSide(name, srv, s.size)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
@@ -194,7 +184,7 @@ func (s *Suite) compare(
 		}
 	}
 	result := bench.Result{
-		Suite: suiteName, Case: env.caseName(c), Servers: env.servers, Unit: "jobs/s", OursUsed: sides[0].used(),
+		Suite: suiteName, Case: c.name, Servers: env.servers, Unit: "jobs/s", OursUsed: sides[0].used(),
 	}.Of(sides[0].figures)
 	if env.roundTrip > 0 {
 		result.Note = fmt.Sprintf("with a round trip of %v", env.roundTrip)

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"os"
 	"runtime"
@@ -30,7 +29,7 @@ func TestMain(m *testing.M) {
 func run(t *testing.T, s *Suite, names ...string) map[string][]string {
 	t.Helper()
 	natstest.Scenario(t)
-	s.size = size{sample: 10 * time.Millisecond, backlog: 20, keys: 50, large: 50, latency: 2}
+	s.size = size{sample: 10 * time.Millisecond, backlog: 20, large: 50, latency: 2}
 	var buf bytes.Buffer
 	if err := s.Run(t.Context(), bench.NewPrinter(&buf, true), bench.Options{Rounds: 1, Cases: names}); err != nil {
 		t.Fatal(err)
@@ -63,7 +62,7 @@ func expectLines(t *testing.T, servers int, names ...string) {
 		t.Fatalf("this test needs all servers:\n%s", missing.String())
 	}
 	for _, name := range names {
-		i := slices.IndexFunc(cases, func(c jobCase) bool { return c.name == strings.TrimSuffix(name, syncedSuffix) })
+		i := slices.IndexFunc(cases, func(c jobCase) bool { return c.name == name })
 		if want := cases[i].peers[1:]; !slices.Equal(got[name], want) {
 			t.Errorf("%s: lines for %v, want %v", name, got[name], want)
 		}
@@ -73,34 +72,32 @@ func expectLines(t *testing.T, servers int, names ...string) {
 func TestEveryCasePrintsItsLines(t *testing.T) { expectLines(t, 1, (&Suite{}).Cases()...) }
 
 func TestEveryPeerRunsOnReplicatedServers(t *testing.T) {
-	expectLines(t, 3, caseSend64, caseKeyed, caseBacklog+syncedSuffix, caseJobsBacklog+syncedSuffix)
+	expectLines(t, 3, caseSend64, caseBacklog, caseJobsBacklog)
 }
 
 // TestReplicationIsSynchronous checks that no peer acknowledges a job that only one server has.
 func TestReplicationIsSynchronous(t *testing.T) {
 	natstest.Scenario(t)
 	for _, name := range []string{peerMessages, peerJetStream, peerRiver, peerAsynq} {
-		for _, synced := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s,synced=%t", name, synced), func(t *testing.T) {
-				srv, q := startPeer(t, name, environment{servers: 3, synced: synced})
-				if peers[name].server == serverCatga || peers[name].server == serverNATS {
-					// The surviving server must be the leader, or the send would fail for lack of one.
-					if err := moveLeaders(t.Context(), srv.url); err != nil {
-						t.Fatal(err)
-					}
-					expectReplicas(t, srv.url)
-				}
-				if err := q.send(t.Context(), newJob()); err != nil {
+		t.Run(name, func(t *testing.T) {
+			srv, q := startPeer(t, name, environment{servers: 3})
+			if peers[name].server == serverCatga || peers[name].server == serverNATS {
+				// The surviving server must be the leader, or the send would fail for lack of one.
+				if err := moveLeaders(t.Context(), srv.url); err != nil {
 					t.Fatal(err)
 				}
-				srv.stopOthers()
-				ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-				defer cancel()
-				if q.send(ctx, newJob()) == nil {
-					t.Error("a job was acknowledged without a replica")
-				}
-			})
-		}
+				expectReplicas(t, srv.url)
+			}
+			if err := q.send(t.Context(), newJob()); err != nil {
+				t.Fatal(err)
+			}
+			srv.stopOthers()
+			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+			defer cancel()
+			if q.send(ctx, newJob()) == nil {
+				t.Error("a job was acknowledged without a replica")
+			}
+		})
 	}
 }
 
@@ -170,27 +167,20 @@ func TestTargetsJudge(t *testing.T) {
 		servers    int
 		good, bad  float64
 	}{
-		{"jobs_backlog_synced", "river tuned", 1, 70, 69},
-		{"jobs_backlog_synced", "river tuned", 3, 60, 59},
-		{"jobs_backlog_tuned_synced", "river tuned", 1, 101, 100},
-		{"jobs_backlog_tuned_synced", "river tuned", 3, 80, 79},
-		{"jobs_backlog_synced", "jobs with otel", 1, 125, 126},
-		{"jobs_backlog_synced", "jobs with otel", 3, 125, 126},
-		{"jobs_batch_synced", "river tuned", 1, 35, 34},
-		{"jobs_batch_synced", "river tuned", 3, 27, 26},
-		{"backlog_synced", "jetstream", 3, 80, 79},
-		{"jobs_start_16_synced", "river", 1, 101, 100},
-		{"jobs_start_16_synced", "river tuned", 1, 101, 100},
-		{"jobs_batch_synced", "jobs in a loop", 1, 500, 499},
-		{"jobs_memory_synced", "a tenth of the jobs", 1, 150, 151},
-		{"backlog", "jetstream", 1, 80, 79},
-		{"backlog_keyed", "messages", 1, 25, 24},
-		{"backlog_keyed_synced", "messages", 1, 25, 24},
+		{"jobs_backlog", "river tuned", 1, 70, 69},
+		{"jobs_backlog", "river tuned", 3, 60, 59},
+		{"jobs_backlog", "jobs with otel", 1, 125, 126},
+		{"jobs_backlog", "jobs with otel", 3, 125, 126},
+		{"jobs_batch", "river tuned", 1, 35, 34},
+		{"jobs_batch", "river tuned", 3, 27, 26},
+		{"backlog", "jetstream", 3, 80, 79},
+		{"jobs_start_16", "river", 1, 101, 100},
+		{"jobs_start_16", "river tuned", 1, 101, 100},
+		{"jobs_memory", "a tenth of the jobs", 1, 150, 151},
 		{"send_64", "jetstream", 3, 90, 89},
-		{"send_64_synced", "jetstream", 3, 90, 89},
 	} {
 		if !slices.ContainsFunc(cases, func(j jobCase) bool {
-			return j.name == strings.TrimSuffix(c.name, syncedSuffix) && slices.Contains(j.peers[1:], c.peer)
+			return j.name == c.name && slices.Contains(j.peers[1:], c.peer)
 		}) {
 			t.Errorf("no case %s beside %s", c.name, c.peer)
 		}

@@ -14,10 +14,9 @@ type Result struct {
 	Suite string `json:"suite"`
 	Case  string `json:"case"`
 	// Nodes is the size of the cluster, or 0 if it is irrelevant.
-	Nodes     int    `json:"nodes,omitempty"`
-	Servers   int    `json:"servers,omitempty"`
-	Transport string `json:"transport,omitempty"`
-	Unit      string `json:"unit"`
+	Nodes   int    `json:"nodes,omitempty"`
+	Servers int    `json:"servers,omitempty"`
+	Unit    string `json:"unit"`
 	// Ours is the median of the samples.
 	Ours    float64  `json:"ours"`
 	Min     float64  `json:"min"`
@@ -142,10 +141,6 @@ func (p *Printer) Print(r Result) {
 		p.titled = true
 		fmt.Fprintf(p.w, "%-28s %6s %-6s %12s %12s %12s %8s  %s\n", "case", "nodes", "unit", "ours", "min", "max", "samples", "peer")
 	}
-	where := r.Case
-	if r.Transport != "" {
-		where += " " + r.Transport
-	}
 	var peer strings.Builder
 	if r.Theirs != nil {
 		fmt.Fprintf(&peer, "%s %.4g", r.Peer, *r.Theirs)
@@ -162,5 +157,5 @@ func (p *Printer) Print(r Result) {
 		}
 		peer.WriteString(r.Note)
 	}
-	fmt.Fprintf(p.w, "%-28s %6d %-6s %12.4g %12.4g %12.4g %8d  %s\n", where, r.Nodes, r.Unit, r.Ours, r.Min, r.Max, r.Samples, peer.String())
+	fmt.Fprintf(p.w, "%-28s %6d %-6s %12.4g %12.4g %12.4g %8d  %s\n", r.Case, r.Nodes, r.Unit, r.Ours, r.Min, r.Max, r.Samples, peer.String())
 }

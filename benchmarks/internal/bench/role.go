@@ -9,7 +9,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"slices"
 	"sync"
 )
 
@@ -65,15 +64,13 @@ type Process struct {
 	out *json.Decoder
 }
 
-// StartRole starts a child process that runs the named role. wrapper is an optional command that runs the program in
-// its own process ID, such as strace -D.
-func StartRole(name string, wrapper ...string) (*Process, error) {
+// StartRole starts a child process that runs the named role.
+func StartRole(name string) (*Process, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	args := slices.Concat(wrapper, []string{self})
-	cmd := exec.Command(args[0], args[1:]...)
+	cmd := exec.Command(self)
 	cmd.Env = append(os.Environ(), envRole+"="+name)
 	return StartProcess(cmd)
 }

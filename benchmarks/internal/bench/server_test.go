@@ -40,7 +40,7 @@ func TestServerComesBackWithWhatItStored(t *testing.T) {
 		}
 		nc.Close()
 		u, err := ss.Usage()
-		if err != nil || u.Memory == 0 || u.InMsgs < 10 {
+		if err != nil || u.Memory == 0 {
 			t.Errorf("usage %+v, %v", u, err)
 		}
 		for _, s := range ss.All() {

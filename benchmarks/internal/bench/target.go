@@ -45,8 +45,5 @@ func (r Result) figures() string {
 	if r.Servers > 0 {
 		text += fmt.Sprintf(", %d servers", r.Servers)
 	}
-	if r.Transport != "" {
-		text += ", " + r.Transport
-	}
 	return text
 }
