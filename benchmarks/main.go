@@ -32,7 +32,7 @@ import (
 // suites maps the values of -suite to their implementations. Each suite adds its own flags.
 var suites = map[string]bench.Suite{
 	"coordination": &coordination.Suite{},
-	"failover":     &failover.Suite{Progress: os.Stderr},
+	"failover":     &failover.Suite{},
 	"growth":       &growth.Suite{Progress: os.Stderr},
 	"jobs":         &jobs.Suite{Progress: os.Stderr},
 	"membership":   &membership.Suite{Progress: os.Stderr},

@@ -1,3 +1,3 @@
-// Package failover measures what a crash costs a service that runs as three copies, each with an embedded server. Such a
-// crash removes a node and a NATS server together, so the node's failover has to wait for the server's.
+// Package failover measures how soon three copies of a service replace their leader after it is killed, and handle the
+// message that it was working on. Each case is one way to run the servers.
 package failover

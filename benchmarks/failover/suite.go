@@ -3,91 +3,133 @@ package failover
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
+	"github.com/catga/catga-go/benchmarks/internal/etcd"
+	"github.com/catga/catga-go/embedded"
 )
 
 const (
 	suiteName    = "failover"
-	defaultKills = 20
+	defaultKills = 10
 
-	caseFast    = "fast"
-	caseDefault = "default"
+	caseEmbedded = "embedded"
+	caseAccount  = "account"
+	caseStock    = "stock"
+	caseEtcd     = "etcd"
 )
 
-// Suite is the suite "failover". Each case prints one result per feature.
-type Suite struct {
-	// Progress receives the figures of each kill. It may be nil.
-	Progress io.Writer
-}
+// samples has the seconds from each kill until the next leader, and until work resumes.
+type samples struct{ leader, work []float64 }
+
+// Suite is the suite "failover".
+type Suite struct{}
 
 // Flags implements bench.Suite.
 func (*Suite) Flags(*flag.FlagSet) {}
 
 // Cases implements bench.Suite.
-func (*Suite) Cases() []string { return []string{caseFast, caseDefault} }
+func (*Suite) Cases() []string { return []string{caseEmbedded, caseAccount, caseStock, caseEtcd} }
 
-// Targets implements bench.Suite.
-func (*Suite) Targets() (targets []bench.Target) {
-	for _, feature := range features {
-		targets = append(targets, bench.Target{
-			Case: nameResult(caseFast, feature), Says: "at most 2.5 s in the worst kill",
-			Met: func(r bench.Result) bool { return r.Samples > 0 && r.Max <= 2.5 },
+// Targets implements bench.Suite. The suite only reports.
+func (*Suite) Targets() []bench.Target { return nil }
+
+// Run implements bench.Suite. The cases mostly wait, so they run concurrently, each with its own processes.
+func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options) (err error) {
+	kills := cmp.Or(opts.Rounds, defaultKills)
+	var peer *etcd.Servers
+	if opts.Wants(caseEtcd) { // Building etcd must not disturb a measurement.
+		if peer, err = etcd.Start(ctx, copies); err != nil {
+			return fmt.Errorf("start etcd: %w", err)
+		}
+		defer peer.Close()
+	}
+	measure := map[string]func() (samples, error){
+		caseEmbedded: func() (samples, error) { return measureEmbedded(ctx, kills) },
+		caseAccount:  func() (samples, error) { return measureSeparate(ctx, bench.StartSyncedServers, kills) },
+		caseStock:    func() (samples, error) { return measureSeparate(ctx, bench.StartStockServers, kills) },
+		caseEtcd:     func() (samples, error) { return measureEtcd(ctx, peer, kills) },
+	}
+	names := slices.DeleteFunc(s.Cases(), func(name string) bool { return !opts.Wants(name) })
+	errs := make([]error, len(names))
+	var running sync.WaitGroup
+	for i, name := range names {
+		running.Go(func() {
+			measured, err := measure[name]()
+			if err != nil {
+				errs[i] = fmt.Errorf("%s: %w", name, err)
+				return
+			}
+			out.Print(summarize(name, measured))
 		})
 	}
-	return targets
+	running.Wait()
+	return errors.Join(errs...)
 }
 
-func nameResult(name, feature string) string { return name + "_" + feature + "_s" }
-
-// Run implements bench.Suite.
-func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options) error {
-	for _, name := range s.Cases() {
-		if !opts.Wants(name) {
-			continue
-		}
-		samples, err := s.measureKills(ctx, name == caseFast, cmp.Or(opts.Rounds, defaultKills))
-		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
-		for _, feature := range features {
-			out.Print(bench.Result{
-				Suite: suiteName, Case: nameResult(name, feature), Nodes: copies, Servers: copies, Unit: "s", LowerIsBetter: true,
-			}.Of(samples[feature]))
-		}
+// summarize returns the row of a case. Its figures are the times until the next leader, and its note has both columns.
+func summarize(name string, s samples) bench.Result {
+	label := "work handled again"
+	if name == caseEtcd {
+		label = "next write"
 	}
-	return nil
+	r := bench.Result{Suite: suiteName, Case: name, Nodes: copies, Unit: "s", LowerIsBetter: true}.Of(s.leader)
+	resumed := bench.Result{}.Of(s.work)
+	r.Note = fmt.Sprintf("next leader %.2f s, worst %.2f s; %s %.2f s, worst %.2f s", r.Ours, r.Max, label, resumed.Ours, resumed.Max)
+	return r
 }
 
-// measureKills returns the stalls of each feature, in seconds.
-func (s *Suite) measureKills(ctx context.Context, isFast bool, kills int) (map[string][]float64, error) {
+func newServiceTrio(url string) *trio {
+	t := &trio{role: roleService, heartbeat: time.Second}
+	for i := range t.configs {
+		t.configs[i] = copyConfig{URL: url, Server: embedded.Config{Name: fmt.Sprint("n", i+1)}}
+	}
+	return t
+}
+
+// measureEmbedded measures copies that each embed a server, which is killed with them.
+func measureEmbedded(ctx context.Context, kills int) (samples, error) {
 	dir, err := os.MkdirTemp("", "catga-bench-")
 	if err != nil {
-		return nil, err
+		return samples{}, err
 	}
 	defer os.RemoveAll(dir)
-	t, err := newTrio(dir, isFast)
+	ports, err := bench.FreePorts(2 * copies)
 	if err != nil {
-		return nil, err
+		return samples{}, err
 	}
-	defer t.close()
-	progress := cmp.Or(s.Progress, io.Discard)
-	samples := map[string][]float64{}
-	for kill := 1; kill <= kills; kill++ {
-		stalls, err := t.measureKill(ctx)
-		if err != nil {
-			return nil, fmt.Errorf("round %d: %w", kill, err)
-		}
-		fmt.Fprintf(progress, "failover: kill %d:", kill)
-		for _, feature := range features {
-			samples[feature] = append(samples[feature], stalls[feature].Seconds())
-			fmt.Fprintf(progress, " %s %.2f", feature, stalls[feature].Seconds())
-		}
-		fmt.Fprintln(progress)
+	var addrs []string
+	for _, port := range ports {
+		addrs = append(addrs, fmt.Sprint("127.0.0.1:", port))
 	}
-	return samples, nil
+	t := newServiceTrio("")
+	var peers []string
+	for i, cfg := range t.configs {
+		peers = append(peers, cfg.Server.Name+"="+addrs[i])
+	}
+	for i := range t.configs {
+		server := &t.configs[i].Server
+		server.Dir = filepath.Join(dir, server.Name)
+		server.Addr = addrs[copies+i]
+		server.Cluster = embedded.Cluster{Name: "bench", Peers: peers}
+	}
+	return t.measureKills(ctx, kills)
+}
+
+// measureSeparate measures clients of one server, which keeps running.
+func measureSeparate(ctx context.Context, start func(n int) (*bench.Servers, error), kills int) (samples, error) {
+	server, err := start(1)
+	if err != nil {
+		return samples{}, err
+	}
+	defer server.Close()
+	return newServiceTrio(server.URL()).measureKills(ctx, kills)
 }

@@ -1,10 +1,7 @@
 package failover
 
 import (
-	"io"
-	"maps"
 	"testing"
-	"time"
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 	"github.com/catga/catga-go/internal/natstest"
@@ -15,44 +12,27 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-func TestEveryTargetHasAResult(t *testing.T) {
+func TestEverySetupHasARow(t *testing.T) {
 	natstest.Scenario(t)
 	s := &Suite{}
-	out := bench.NewPrinter(io.Discard, true)
-	if err := s.Run(t.Context(), out, bench.Options{Rounds: 1, Cases: []string{caseFast}}); err != nil {
+	out := bench.NewPrinter(t.Output(), false)
+	if err := s.Run(t.Context(), out, bench.Options{Rounds: 2}); err != nil {
 		t.Fatal(err)
 	}
-	for i, target := range s.Targets() {
-		if r := out.Results()[i]; r.Case != target.Case || r.Samples != 1 || r.Ours <= 0 {
-			t.Errorf("%s: %+v", target.Case, r)
+	if got := len(out.Results()); got != len(s.Cases()) {
+		t.Errorf("%d rows for %v", got, s.Cases())
+	}
+	least := map[string]float64{caseStock: 6, caseEtcd: 6} // These setups must wait for a lease of 12 s.
+	for _, r := range out.Results() {
+		if r.Samples != 2 || r.Min <= least[r.Case] {
+			t.Errorf("implausible: %+v", r)
 		}
 	}
 }
 
-func TestStallsIncludeTheVictimsStoredMessages(t *testing.T) {
-	at := func(seconds int64) time.Time { return time.Unix(seconds, 0) }
-	durable, unconfirmed, later := item{queues, "1"}, item{queues, "2"}, item{calls, "3"}
-	h := newHistory()
-	for _, e := range []event{
-		{Step: begun, Item: durable, At: at(9)},
-		{Step: stored, Item: durable, At: at(9)},
-		{Step: begun, Item: unconfirmed, At: at(9)},
-		{Step: exited},
-		{Step: begun, Item: later, At: at(11), origin: 1},
-		{Step: served, Item: later, At: at(12), origin: 1},
-	} {
-		h.record(e)
-	}
-	if h.checkServed(at(20)) == nil {
-		t.Error("a stored message is not awaited")
-	}
-	h.record(event{Step: served, Item: durable, At: at(13), origin: 1})
-	h.record(event{Step: served, Item: durable, At: at(19), origin: 2})
-	if err := h.checkServed(at(20)); err != nil {
-		t.Error(err)
-	}
-	want := map[string]time.Duration{queues: 3 * time.Second, calls: time.Second}
-	if got := h.measureStalls(at(10)); !maps.Equal(got, want) {
-		t.Errorf("stalls %v, want %v", got, want)
+func TestRowHasTheMedianAndTheWorstKill(t *testing.T) {
+	got := summarize(caseStock, samples{leader: []float64{9, 1, 2}, work: []float64{4, 8, 3}}).Note
+	if want := "next leader 2.00 s, worst 9.00 s; work handled again 4.00 s, worst 8.00 s"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

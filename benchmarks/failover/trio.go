@@ -5,146 +5,163 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
-	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/internal/natsio"
 )
 
 const (
 	copies = 3
-	// settleTime is how long the load runs on a formed cluster, before a kill and after it.
+	// settleTime lets a restarted process catch up, and the others begin to monitor it.
 	settleTime = 2 * time.Second
-	waitLimit  = 90 * time.Second
+	// roundTimeout limits one restart and the failover that follows it.
+	roundTimeout = 2 * time.Minute
 )
 
-// trio runs the three copies.
+type step string
+
+const (
+	joined  step = "joined"
+	elected step = "elected"
+	holding step = "holding" // A handler has started, and will not finish.
+	handled step = "handled"
+)
+
+// event is a report of a copy. All copies run on one machine, so their times are comparable.
+type event struct {
+	Step    step
+	Message string
+	At      time.Time
+	origin  *bench.Process
+}
+
+// trio runs three copies of a program that elect a leader.
 type trio struct {
-	configs   [copies]serviceConfig
+	role    string
+	configs [copies]copyConfig
+	// heartbeat is the interval of the probes or renewals. Kills happen at a random point of it.
+	heartbeat time.Duration
+
 	processes [copies]*bench.Process
-	readers   [copies]sync.WaitGroup
+	readers   sync.WaitGroup
 
-	mu      sync.Mutex
-	history *history
+	mu     sync.Mutex
+	events []event
 }
 
-func newTrio(dir string, isFast bool) (*trio, error) {
-	ports, err := bench.FreePorts(copies)
+// measureKills kills and restarts the leader repeatedly, and then stops all copies.
+func (t *trio) measureKills(ctx context.Context, kills int) (s samples, err error) {
+	defer t.close()
+	for i := range kills {
+		if err := t.measureKill(ctx, &s); err != nil {
+			return s, fmt.Errorf("kill %d: %w", i+1, err)
+		}
+	}
+	return s, nil
+}
+
+func (t *trio) measureKill(ctx context.Context, s *samples) error {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	if err := t.startMissing(ctx); err != nil {
+		return err
+	}
+	natsio.Sleep(ctx, settleTime+rand.N(t.heartbeat))
+	leader, err := t.await(ctx, elected, func(e event) bool { return slices.Contains(t.processes[:], e.origin) })
 	if err != nil {
-		return nil, err
+		return err
 	}
-	var peers []string
-	for _, port := range ports {
-		peers = append(peers, fmt.Sprint("127.0.0.1:", port))
+	hasWork := t.role == roleService
+	var held event
+	if hasWork {
+		if held, err = t.await(ctx, holding, func(e event) bool { return e.origin == leader.origin }); err != nil {
+			return err
+		}
 	}
-	t := &trio{history: newHistory()}
-	for i, peer := range peers {
-		name := fmt.Sprint("m", i+1)
-		t.configs[i] = serviceConfig{IsFast: isFast, Server: embedded.Config{
-			Name: name, Dir: filepath.Join(dir, name), Addr: "127.0.0.1:0",
-			Cluster: embedded.Cluster{Name: "bench", Addr: peer, Peers: peers},
-		}}
+
+	killed := time.Now()
+	t.kill(slices.Index(t.processes[:], leader.origin))
+	next, err := t.await(ctx, elected, func(e event) bool { return e.At.After(killed) })
+	if err != nil {
+		return err
 	}
-	return t, nil
+	s.leader = append(s.leader, next.At.Sub(killed).Seconds())
+	if !hasWork {
+		return nil
+	}
+	again, err := t.await(ctx, handled, func(e event) bool { return e.Message == held.Message })
+	if err != nil {
+		return err
+	}
+	if again.At.Before(killed) {
+		return errors.New("the leader lost its message before the kill: the machine may be overloaded")
+	}
+	s.work = append(s.work, again.At.Sub(killed).Seconds())
+	return nil
 }
 
-// startMissing starts the copies that are not running.
-func (t *trio) startMissing() error {
+// startMissing starts the copies that are not running, and waits until all have joined.
+func (t *trio) startMissing(ctx context.Context) error {
 	for i, running := range t.processes {
 		if running != nil {
 			continue
 		}
-		p, err := bench.StartRole(roleService)
+		p, err := bench.StartRole(t.role)
 		if err != nil {
 			return err
 		}
 		t.processes[i] = p
-		t.readers[i].Go(func() { t.readEvents(i, p) })
+		t.readers.Go(func() { t.readEvents(p) })
 		if err := p.Tell(t.configs[i]); err != nil {
+			return err
+		}
+	}
+	for _, p := range t.processes {
+		if _, err := t.await(ctx, joined, func(e event) bool { return e.origin == p }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (t *trio) readEvents(origin int, p *bench.Process) {
-	for e := (event{origin: origin}); e.Step != exited; {
-		if p.Hear(&e) != nil {
-			e.Step = exited
-		}
+func (t *trio) readEvents(p *bench.Process) {
+	for e := (event{origin: p}); p.Hear(&e) == nil; {
 		t.mu.Lock()
-		t.history.record(e)
+		t.events = append(t.events, e)
 		t.mu.Unlock()
 	}
 }
 
+// await returns the latest matching event of a step, as soon as there is one.
+func (t *trio) await(ctx context.Context, s step, matches func(event) bool) (event, error) {
+	for {
+		t.mu.Lock()
+		events := t.events // Events are only appended.
+		t.mu.Unlock()
+		for _, e := range slices.Backward(events) {
+			if e.Step == s && matches(e) {
+				return e, nil
+			}
+		}
+		if !natsio.Sleep(ctx, 20*time.Millisecond) {
+			return event{}, fmt.Errorf("wait for the event %q: %w", s, ctx.Err())
+		}
+	}
+}
+
 func (t *trio) kill(i int) {
-	p := t.processes[i]
-	if p == nil {
-		return
+	if p := t.processes[i]; p != nil {
+		p.Kill()
+		t.processes[i] = nil
 	}
-	if process, err := os.FindProcess(p.PID()); err == nil && process.Kill() == nil {
-		t.readers[i].Wait() // Reaping the process first would discard its last events.
-	}
-	p.Kill()
-	t.processes[i] = nil
 }
 
 func (t *trio) close() {
 	for i := range copies {
 		t.kill(i)
 	}
-}
-
-// measureKill completes the cluster, kills the copy that runs the leader function, and returns the stall of each feature.
-func (t *trio) measureKill(ctx context.Context) (stalls map[string]time.Duration, err error) {
-	if err := t.startMissing(); err != nil {
-		return nil, err
-	}
-	var victim int
-	if err := t.settle(ctx, copies, func(h *history) { victim = h.terms[item{Feature: leaders}].origin }); err != nil {
-		return nil, fmt.Errorf("before the kill: %w", err)
-	}
-	killed := time.Now()
-	t.kill(victim)
-	if err := t.settle(ctx, copies-1, func(h *history) { stalls = h.measureStalls(killed) }); err != nil {
-		return nil, fmt.Errorf("after the kill: %w", err)
-	}
-	return stalls, nil
-}
-
-// settle waits until n copies have formed a cluster and have kept up with the load for a while. It then calls inspect.
-func (t *trio) settle(ctx context.Context, n int, inspect func(*history)) error {
-	if err := t.await(ctx, func(h *history) error { return h.checkFormed(n) }); err != nil {
-		return err
-	}
-	natsio.Sleep(ctx, settleTime+rand.N(time.Second)) // The jitter spreads the kills over the interval of the probes.
-	now := time.Now()
-	return t.await(ctx, func(h *history) error {
-		err := errors.Join(h.checkFormed(n), h.checkServed(now))
-		if err == nil {
-			inspect(h)
-		}
-		return err
-	})
-}
-
-func (t *trio) await(ctx context.Context, check func(*history) error) error {
-	ctx, cancel := context.WithTimeout(ctx, waitLimit)
-	defer cancel()
-	for {
-		t.mu.Lock()
-		err := check(t.history)
-		t.mu.Unlock()
-		if err == nil {
-			return nil
-		}
-		if !natsio.Sleep(ctx, 100*time.Millisecond) {
-			return fmt.Errorf("%w: %w", ctx.Err(), err)
-		}
-	}
+	t.readers.Wait()
 }
