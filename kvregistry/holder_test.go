@@ -28,7 +28,7 @@ func joinRegistry(t *testing.T, m *natstest.Mem, cfg Config) *Registry {
 
 func mustAcquire(t *testing.T, r *Registry, name string) *Term {
 	t.Helper()
-	term, err := r.acquirePermit(t.Context(), name, 1, time.Minute, nil)
+	term, err := r.acquirePermit(t.Context(), lockRequest{name: name, permits: 1, wait: time.Minute}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -40,5 +40,14 @@ func TaskLock(spread, escapedKey string) string {
 // IsTaskLock reports whether a stored name, or a key of the bucket, belongs to a task.
 func IsTaskLock(stored string) bool { return strings.HasPrefix(stored, taskLockPrefix) }
 
+// ticketSuffix takes the place of the permit in the key of a ticket. It is no number, so 677deb73 ignores the message.
+const ticketSuffix = ".waiter"
+
+// TicketKey returns the key in the [LockFeed] under which the waiters of a lock announce their tickets.
+func TicketKey(stored string) string { return stored + ticketSuffix }
+
+// IsTicketKey reports whether a key or a subject of the [LockFeed] ends with a [TicketKey].
+func IsTicketKey(key string) bool { return strings.HasSuffix(key, ticketSuffix) }
+
 // LockOfKey returns the stored name in a key of the bucket, which ends with the number of a permit.
 func LockOfKey(key string) string { return key[:max(strings.LastIndexByte(key, '.'), 0)] }
