@@ -15,6 +15,7 @@ import (
 
 // corePublishers are the functions, by package name, that publish to subjects which no stream stores, and what they send.
 var corePublishers = map[string]string{
+	"buckets.Store.Announce":          "a ticket",
 	"buckets.Store.Unlock":            "a notice",
 	"groups.dispatcher.acknowledge":   "an ack",
 	"groupstate.Store.Notify":         "a notice",
