@@ -133,7 +133,7 @@ func (d Discovery) Explain(cluster string) string {
 	return e.explain()
 }
 
-// HasVacancy reports whether a voter is down, or has the name in spec. A cluster can have voters that are not among the peers.
+// HasVacancy reports whether a voter may be down, or have the name in spec. A cluster can have voters that are not among the peers.
 func (d Discovery) HasVacancy(ctx context.Context, spec instance.Spec) bool {
 	return slices.ContainsFunc(d, func(p Peer) bool {
 		host, _, _ := net.SplitHostPort(p.Addr)

@@ -106,8 +106,8 @@ func (g *Gate) Check(c server.ClientAuthentication) bool {
 		return false
 	case opts.Name == greeterName && opts.Sig == stockTimersQuestion:
 		return timers.Current() == wire.StockElectionTimeout
-	case opts.Name == greeterName && strings.HasPrefix(opts.Sig, completeQuestion):
-		return g.isCompleteWithout(strings.TrimPrefix(opts.Sig, completeQuestion))
+	case opts.Name == greeterName && strings.HasPrefix(opts.Sig, vacancyQuestion):
+		return !g.isCompleteWithout(strings.TrimPrefix(opts.Sig, vacancyQuestion))
 	case opts.Name == greeterName:
 		return g.acceptGreeting(c)
 	case opts.Name == g.srv.ID(): // nats-server closes a route to itself.

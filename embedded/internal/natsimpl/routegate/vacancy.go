@@ -7,15 +7,15 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// completeQuestion, followed by a name, is the payload of a greeting that a server refuses if the cluster may need a server with
-// that name. An earlier release accepts it.
-const completeQuestion = "complete without? "
+// vacancyQuestion, followed by a name, is the payload of a greeting that a server accepts if the cluster may need a server with
+// that name. An earlier release accepts any question, so acceptance must be the answer that costs no voter.
+const vacancyQuestion = "vacancy for? "
 
-// ProbeVacancy is like Probe, and reports whether the server says that a voter is down or has the given name. The caller must
-// have checked the secret, because a wrong one has the same result.
+// ProbeVacancy is like Probe, and reports whether a voter may be down or have the given name, according to the server. The caller
+// must have checked the secret, because a wrong one looks like a complete cluster.
 func ProbeVacancy(ctx context.Context, cfg Config, addr, host, name string) bool {
-	_, verdict, _ := (&Gate{cfg: cfg}).shakeHands(ctx, addr, host, completeQuestion+name)
-	return verdict == refused
+	_, verdict, _ := (&Gate{cfg: cfg}).shakeHands(ctx, addr, host, vacancyQuestion+name)
+	return verdict == accepted
 }
 
 func (g *Gate) isCompleteWithout(name string) bool {
