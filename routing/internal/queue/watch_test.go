@@ -169,3 +169,31 @@ func TestIdleConsumerSurvivesADisconnect(t *testing.T) {
 		}
 	})
 }
+
+func TestStartingNodesLeaveNoWatchBehind(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		server, handled := natstest.Memory(t), make(chan string, 1)
+		q := startWatcher(t, server.Dial(t), "idle", handled)
+		for i := range 5 {
+			time.Sleep(2 * idleAfter)
+			visitor := startWatcher(t, server.Dial(t), fmt.Sprint("visitor", i), handled)
+			time.Sleep(time.Second)
+			_ = visitor.Close()
+		}
+		time.Sleep(2 * idleAfter)
+		info, err := q.workConsumer("k").fetchInfo(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if info.NumWaiting != 1 {
+			t.Errorf("one idle node has %d requests", info.NumWaiting)
+		}
+		begin := time.Now()
+		if err := q.Send(t.Context(), msgstore.Message{To: msgstore.Any, Kind: "k", ID: "first"}); err != nil {
+			t.Fatal(err)
+		}
+		if <-handled; time.Since(begin) > 0 {
+			t.Errorf("the message has waited for %v", time.Since(begin))
+		}
+	})
+}
