@@ -58,3 +58,34 @@ func TestStoppingLeaderTakesNoMessagesButAnswersCalls(t *testing.T) {
 		}
 	})
 }
+
+func TestStoppingLeaderFinishesItsRoundWithoutOtherNodes(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
+		defer cancel()
+		n := newNode(t, natstest.Memory(t), cluster.Config{Node: "leader"})
+		leads, handled := make(chan struct{}), make(chan struct{})
+		cluster.Handle(n, func(context.Context, *cluster.Msg[greeting]) error {
+			time.Sleep(3 * time.Second) // The time is fake.
+			close(handled)
+			return nil
+		})
+		cluster.Lead(n, "billing", func(term context.Context, _ cluster.Term) error {
+			close(leads)
+			<-term.Done()
+			time.Sleep(100 * time.Millisecond)
+			err := n.Send(ctx, cluster.Any(), greeting{})
+			select {
+			case <-handled:
+			case <-ctx.Done():
+				t.Error("the message was not handled:", err)
+			}
+			return err
+		})
+		join(t, n)
+		<-leads
+		if err := n.Leave(ctx); err != nil {
+			t.Error(err)
+		}
+	})
+}
