@@ -255,3 +255,26 @@ func TestSecondGreetingIsOptional(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowGreetingDoesNotDelayTheNextFailover(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		d := &dialer{custom: newFakeServer(t)}
+		d.timeout = dialTimeout
+		slow, _ := d.Dial("tcp", "127.0.0.1:4222")
+		defer slow.Close()
+		time.Sleep(time.Second) // This counts as the wait for the greeting.
+		_ = slow.SetDeadline(time.Now().Add(time.Second))
+		if _, err := slow.Read(make([]byte, 1000)); err != nil {
+			t.Fatal(err)
+		}
+		d.recordLogin()
+		for rounds, want := range []time.Duration{dialTimeout, 2 * dialTimeout, 4 * dialTimeout} {
+			d.extraDelay(rounds)
+			other, _ := d.Dial("tcp", "127.0.0.1:1")
+			if got := other.(*socket).greetingLimit; got != want {
+				t.Errorf("after %d rounds, another server gets %v, want %v", rounds, got, want)
+			}
+			_ = other.Close()
+		}
+	})
+}
