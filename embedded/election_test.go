@@ -159,3 +159,14 @@ func TestTentativeTimersAreReviewedAfterACrash(t *testing.T) {
 		t.Error("the directory has kept the guess")
 	}
 }
+
+func TestRemovingALongTimeoutRestoresTheStockTimers(t *testing.T) {
+	natstest.Slow(t)
+	t.Parallel()
+	c := &timedCluster{t: t, cfgs: configs(t, 3)}
+	c.launch("2s", 0, 1, 2)
+	c.want("configured", "2s", 0, 1, 2)
+	c.stop(0)
+	c.launch("", 0)
+	c.want("no longer configured", "4s", 0)
+}
