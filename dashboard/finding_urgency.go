@@ -14,6 +14,20 @@ const urgentAge = 5 * time.Minute
 
 const urgentSteps = int(urgentAge / cluster.HistoryStep)
 
+// listObsoleteSchedules returns the schedules that have sent the whole backlog of a kind without a handler. It returns none if a
+// node with that handler was lost and has no successor, because no deployment has removed the handler then.
+func listObsoleteSchedules(s *State, kind string) []string {
+	members := s.evidence.allMembers()
+	for _, m := range members {
+		isLost := m.State == cluster.Offline && !hasLeft(m) && !m.Retired
+		isSuccessor := func(next cluster.Member) bool { return mayReplace(next, m) }
+		if isLost && slices.Contains(m.Kinds, kind) && !slices.ContainsFunc(members, isSuccessor) {
+			return nil
+		}
+	}
+	return s.evidence.storage().tickSources[kind]
+}
+
 // isUrgent reports whether the backlog is old and is not shrinking. Without a history, the present rates decide.
 func (b backlog) isUrgent() bool {
 	if b.OldestMS <= urgentAge.Milliseconds() {

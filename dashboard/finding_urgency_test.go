@@ -110,6 +110,7 @@ func TestTicksWithoutAHandlerAreAWarningThatNamesTheirSchedule(t *testing.T) {
 	for _, to := range []cluster.Target{cluster.Any(), cluster.Key("a")} {
 		runScene(t, func(s *scene) {
 			ctx, old := s.t.Context(), s.handle("shop-1")
+			s.wait(10 * time.Second) // A node that starts together with another one is not its successor.
 			s.Node("shop-2", func(n *cluster.Node) {
 				cluster.Handle(n, func(context.Context, *cluster.Msg[receipt]) error { return nil })
 			})
@@ -128,4 +129,19 @@ func TestTicksWithoutAHandlerAreAWarningThatNamesTheirSchedule(t *testing.T) {
 			s.wantLevel(codeKindStuck, "bad")
 		})
 	}
+}
+
+func TestTicksOfACrashedWorkerAreSevere(t *testing.T) {
+	natstest.Heavy(t)
+	runScene(t, func(s *scene) {
+		s.handle("billing-1")
+		s.Node("web-1", func(n *cluster.Node) {
+			cluster.Handle(n, func(context.Context, *cluster.Msg[receipt]) error { return nil })
+		})
+		s.must(s.sender.Schedule(s.t.Context(), "invoices", "@every 5s", job{}))
+		s.Kill("billing-1")
+		s.wait(restartGrace + 10*time.Second)
+		s.wantLevel(codeKindStuck, "bad")
+		s.wantLevel(codeNodeLost, "bad")
+	})
 }
