@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/gauges"
 )
 
 // This file decides whether a backlog needs a person now. It has no clock and does no I/O.
@@ -33,10 +34,29 @@ func (b backlog) isUrgent() bool {
 	if b.OldestMS <= urgentAge.Milliseconds() {
 		return false
 	}
+	if b.isInCrashLoop() {
+		return true
+	}
 	if isShrinking, ok := b.state.evidence.storage().shrinking[b.name]; ok {
 		return !isShrinking
 	}
 	return !b.isDraining()
+}
+
+// isInCrashLoop reports whether the nodes of the kind keep being lost, and none has run for long enough to show a trend. Their
+// history would pass for that of a deployment.
+func (b backlog) isInCrashLoop() bool {
+	losses := 0
+	for _, m := range b.state.evidence.allMembers() {
+		if !slices.Contains(m.Kinds, b.name) {
+			continue
+		}
+		if m.State == cluster.Online && b.state.Time.Sub(m.Started) > urgentAge/2 {
+			return false
+		}
+		losses += len(gauges.ListLosses(m, b.state.Time))
+	}
+	return losses >= minCrashes
 }
 
 // isShrinking compares the peaks of a backlog in the two halves of the last urgentAge. Rates would not do, because long

@@ -145,3 +145,25 @@ func TestTicksOfACrashedWorkerAreSevere(t *testing.T) {
 		s.wantLevel(codeNodeLost, "bad")
 	})
 }
+
+func TestOldBacklogOfACrashLoopIsSevere(t *testing.T) {
+	natstest.Heavy(t)
+	runScene(t, func(s *scene) {
+		startWorker := func() {
+			s.Node("shop-1", func(n *cluster.Node) {
+				cluster.Handle(n, func(ctx context.Context, _ *cluster.Msg[job]) error {
+					<-ctx.Done()
+					return ctx.Err()
+				}, cluster.Concurrency(1))
+			})
+		}
+		startWorker()
+		s.send(50, cluster.Any())
+		for range 6 {
+			s.Kill("shop-1")
+			startWorker()
+			s.wait(time.Minute)
+		}
+		s.wantLevel(codeKindBehind, "bad")
+	})
+}
