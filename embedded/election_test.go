@@ -170,3 +170,12 @@ func TestRemovingALongTimeoutRestoresTheStockTimers(t *testing.T) {
 	c.launch("", 0)
 	c.want("no longer configured", "4s", 0)
 }
+
+func TestRestrictedUserCanPingTheServers(t *testing.T) {
+	natstest.Scenario(t)
+	s := start(t, Config{Addr: "127.0.0.1:0", Users: []User{{Name: "app", Password: "open", Publish: []string{"$JS.API.>"}}}})
+	nc := natstest.Dial(t, strings.Replace(s.ClientURL(), "//", "//app:open@", 1))
+	if _, err := nc.Request(wire.PingServersSubject, []byte(wire.PingServersRequest), 10*time.Second); err != nil {
+		t.Error(err, nc.LastError())
+	}
+}

@@ -28,7 +28,8 @@ type User struct {
 
 	// Publish and Subscribe list the subjects that the user may use, and can contain wildcards. A nil slice allows all
 	// subjects and an empty slice allows none. cluster.Permissions returns the subjects that a node needs. A user who may
-	// publish at all may also ask for its own permissions and the metadata of the server, on $SYS.REQ.USER.INFO.
+	// publish at all may also ask for its own permissions and the metadata of the server, on $SYS.REQ.USER.INFO, and for
+	// the metadata and traffic counters of all servers, on $SYS.REQ.ACCOUNT.PING.STATZ.
 	Publish, Subscribe []string
 
 	// Responses is the number of replies that the user may send to each request within a minute, whatever the reply
@@ -105,8 +106,10 @@ func (u User) serverPermissions() *server.Permissions {
 	}
 	p := &server.Permissions{}
 	p.Publish, p.Subscribe = allowSubjects(u.Publish), allowSubjects(u.Subscribe)
-	if len(u.Publish) > 0 { // A reader that cannot ask would assume the stock election timeout, and could return old values.
-		p.Publish.Allow = append(p.Publish.Allow, wire.UserInfoSubject)
+	if len(u.Publish) > 0 {
+		// A reader needs the election timeouts. Without that of its own server it could return old values, and without those
+		// of the others it waits for the next heartbeat of an idle stream.
+		p.Publish.Allow = append(p.Publish.Allow, wire.UserInfoSubject, wire.PingServersSubject)
 	}
 	if u.Responses > 0 {
 		p.Response = &server.ResponsePermission{MaxMsgs: u.Responses, Expires: responseWindow}
