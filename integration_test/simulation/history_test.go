@@ -53,6 +53,7 @@ type history struct {
 	leaked  string // the stack of a goroutine that has outlived its node
 
 	replicaLimits map[string][]int64 // the final MaxBytes of each replica, by stream
+	diskLoss      *diskLoss
 }
 
 // result is what the caller of an operation knows about its effect.

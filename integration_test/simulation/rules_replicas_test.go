@@ -14,6 +14,11 @@ var replicaRules = []rule{
 		checkReplicaLimits,
 	},
 	{
+		"survivor-outvoted", "guarantees.md#embedded-servers",
+		"If two servers return with empty disks, every stream keeps the data of its third replica.",
+		checkDiskLoss,
+	},
+	{
 		"full-server-stalls", "guarantees.md#failures",
 		"If one server reaches its storage limit, its queues move to the others.",
 		checkFullServerStalls,

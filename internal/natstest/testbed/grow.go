@@ -29,6 +29,12 @@ func (c *Cluster) Grow(ctx context.Context, start func(context.Context, *server.
 	return c.Prepare(ctx, start)
 }
 
+// RunOnMachine calls run with the network and the options of a stopped server, so that another one can take its place.
+func (p *Peer) RunOnMachine(run func(*server.Options)) {
+	defer p.enterMachine()()
+	run(p.buildOptions())
+}
+
 // Prepare is like [Cluster.Grow] for a cluster whose servers are stopped. It can fill their directories, for example.
 func (c *Cluster) Prepare(ctx context.Context, start func(context.Context, *server.Options) (io.Closer, error)) error {
 	started := make([]io.Closer, len(c.peers))
@@ -36,8 +42,7 @@ func (c *Cluster) Prepare(ctx context.Context, start func(context.Context, *serv
 	var starting sync.WaitGroup
 	for i, p := range c.peers {
 		starting.Go(func() {
-			defer p.enterMachine()()
-			started[i], errs[i] = start(ctx, p.buildOptions())
+			p.RunOnMachine(func(options *server.Options) { started[i], errs[i] = start(ctx, options) })
 		})
 	}
 	starting.Wait()

@@ -90,6 +90,7 @@ func listWorldChances() map[string]int {
 		string(Grow):         25,
 		useLongFault:         15,
 		string(CutPair):      30,
+		string(LoseDisks):    25,
 		string(Hold):         40,
 		string(Resize):       25,
 	}

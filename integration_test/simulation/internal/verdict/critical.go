@@ -11,8 +11,8 @@ func ListCritical() []string {
 		"backup-loses", "cart-loses-value", "child-missing", "follower-differs", "job-lost", "lost-broadcast",
 		"lost-event", "lost-message", "outbox-start-lost", "post-lost", "push-lost", "read-misses-post",
 		"reconciler-hides-loss", "replacement-lost", "replicas-disagree", "restore-rolls-back", "rewind-misses",
-		"series-start-lost", "shared-commit-misreports", "signal-vanishes", "undo-loses-message", "undo-missed",
-		"update-lost",
+		"series-start-lost", "shared-commit-misreports", "signal-vanishes", "survivor-outvoted", "undo-loses-message",
+		"undo-missed", "update-lost",
 	}
 	disorder := []string{
 		"any-overtakes", "backup-reorders", "fence-decreases", "order", "rewind-order", "shared-commit-reorders",
