@@ -2,8 +2,11 @@ package provision
 
 import (
 	"errors"
+	"fmt"
 	"testing"
+	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -43,3 +46,32 @@ func TestStreamThatIsBeingCreatedIsNotElsewhere(t *testing.T) {
 }
 
 func openNothing() error { return nil }
+
+func TestDeposedLeaderIsNoSecondJetStream(t *testing.T) {
+	t.Parallel()
+	for silence, want := range map[time.Duration]error{time.Millisecond: ErrSecondJetStream, time.Minute: nil} {
+		srv, err := server.NewServer(&server.Options{DontListen: true, NoSigs: true, NoSystemAccount: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		srv.Start()
+		t.Cleanup(srv.Shutdown)
+		nc, err := nats.Connect("", nats.InProcessServer(srv))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(nc.Close)
+		answer := func(subject, reply string) {
+			if _, err := nc.Subscribe(subject, func(m *nats.Msg) { _ = m.Respond([]byte(reply)) }); err != nil {
+				t.Fatal(err)
+			}
+		}
+		answer("s", `{"stream": "S"}`)
+		answer("s", `{"stream": "S"}`)
+		answer("$JS.API.STREAM.INFO.S",
+			fmt.Sprintf(`{"cluster": {"leader": "a", "replicas": [{"name": "b", "active": 1}, {"name": "c", "active": %d}]}}`, silence))
+		if err := CheckSingleJetStream(t.Context(), nc, "S", "s", time.Minute, openNothing); !errors.Is(err, want) {
+			t.Errorf("with a replica that has been silent for %v: got %v, want %v", silence, err, want)
+		}
+	}
+}
