@@ -17,6 +17,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/setting"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 const (
@@ -128,6 +129,9 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 		if !natsio.Sleep(ctx, reconnectWait+jitter(reconnectJitter)+d.extraDelay(round)) {
 			took := time.Since(begin).Round(100 * time.Millisecond)
 			text := fmt.Sprintf("no NATS server at %s after %v: %v: start one there, or correct the URL", public, took, last)
+			if isWithdrawn(last) {
+				text = fmt.Sprintf("connect to NATS at %s: %v: use another server", public, last)
+			}
 			if o.InProcessServer != nil {
 				text = fmt.Sprintf("the NATS server in this process has not answered for %v: %v", took, last)
 			}
@@ -204,7 +208,11 @@ func isTransient(err error) bool {
 			return true
 		}
 	}
-	return IsLoginTimeout(err)
+	return IsLoginTimeout(err) || isWithdrawn(err)
+}
+
+func isWithdrawn(err error) bool {
+	return strings.Contains(err.Error(), wire.WithdrawnText)
 }
 
 // IsConnectionLimit reports whether a connection was refused because the server or the account has too many.

@@ -15,6 +15,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -45,6 +46,7 @@ type Gate struct {
 	lifetime context.Context
 	cancel   context.CancelFunc
 	greeters sync.WaitGroup
+	canWrite atomic.Pointer[func() bool]
 
 	mu       sync.Mutex
 	identity Identity
@@ -108,6 +110,8 @@ func (g *Gate) Check(c server.ClientAuthentication) bool {
 		return timers.Current() == wire.StockElectionTimeout
 	case opts.Name == greeterName && strings.HasPrefix(opts.Sig, vacancyQuestion):
 		return !g.isCompleteWithout(strings.TrimPrefix(opts.Sig, vacancyQuestion))
+	case opts.Name == greeterName && strings.HasPrefix(opts.Sig, standInQuestion):
+		return g.canStandIn(strings.TrimPrefix(opts.Sig, standInQuestion))
 	case opts.Name == greeterName:
 		return g.acceptGreeting(c)
 	case opts.Name == g.srv.ID(): // nats-server closes a route to itself.
