@@ -38,11 +38,15 @@ func Diagnose(ctx context.Context, nc *nats.Conn, cluster string) *Outage {
 	d.own = nc.ConnectedServerName()
 	d.running = map[string]bool{d.own: true}
 	d.stopped = map[string]bool{}
+	d.silent = map[string]bool{}
 	d.groups = map[string]map[string]bool{}
 	d.mayPing = access.Allows(ctx, nc, wire.PingServersSubject)
 	var asking sync.WaitGroup
 	for _, ask := range []func(context.Context){d.askServers, d.askReplicas, d.askAccount, d.askRegistry, d.confirmRegistry} {
 		asking.Go(func() { ask(ctx) })
+	}
+	for _, stream := range []wire.Stream{wire.Members, wire.Heartbeats, wire.Work} {
+		asking.Go(func() { d.findSilentFollowers(ctx, stream) })
 	}
 	needsOperator := needsOperator(ctx, nc)
 	asking.Wait()
@@ -119,6 +123,26 @@ func (d *diagnosis) askRegistry(ctx context.Context) {
 		defer d.mu.Unlock()
 		d.addGroup(name, &info)
 	}
+}
+
+// findSilentFollowers needs a stream that is written to, because a server whose disk hangs falls silent only there.
+func (d *diagnosis) findSilentFollowers(ctx context.Context, stream wire.Stream) {
+	if d.cluster == "" {
+		return
+	}
+	d.collect(ctx, "$JS.API.STREAM.INFO."+d.cluster.Stream(stream), "", func(data []byte) {
+		var info jetstream.StreamInfo
+		if json.Unmarshal(data, &info) != nil {
+			return
+		}
+		group := replicas.OfStream(&info)
+		if age, hasQuorum := group.QuorumAge(); !hasQuorum || age > replicas.HeardWithin {
+			return // The server that has answered may be the stalled one.
+		}
+		for _, name := range group.Names(func(f replicas.Follower) bool { return f.IsLost(true) }) {
+			d.silent[name] = true
+		}
+	})
 }
 
 // confirmRegistry tells a missing leader from a full server, which says "no leader" although the others have one.

@@ -14,12 +14,14 @@ import (
 const (
 	QuorumLost       = "quorum_lost"
 	JetStreamStopped = "jetstream_stopped"
+	ServerStalled    = "server_stalled"
 	TimedOut         = "timed_out"
 )
 
 // Outage says why the state of a cluster cannot be read. Its texts are those of a finding.
 type Outage struct {
 	Code, Title, Detail, Fix string
+	Server                   string // set with ServerStalled
 }
 
 // Error returns the title and the detail.
@@ -30,6 +32,7 @@ type symptoms struct {
 	own     string          // the connected server
 	running map[string]bool // the servers that respond
 	stopped map[string]bool // those of them on which JetStream is off
+	silent  map[string]bool // the servers that the leader of some stream has not heard for long
 	// groups has the servers that have a replica of each stream. A server that nobody has seen since a restart has its
 	// peer ID instead of a name.
 	groups             map[string]map[string]bool
@@ -62,6 +65,11 @@ func (s symptoms) judge() *Outage {
 			return s.describeLostStream(stream, lost)
 		}
 	}
+	for _, server := range slices.Sorted(maps.Keys(s.silent)) {
+		if s.running[server] {
+			return describeStalled(server)
+		}
+	}
 	switch {
 	case s.hasLeaderElsewhere:
 	case s.hasNoLeader:
@@ -82,6 +90,18 @@ func (s symptoms) describeStopped(missing []string) *Outage {
 		Detail: "A server turns JetStream off when its disk is full or fails, and when it is removed from its cluster. " +
 			"JetStream may also be disabled in its configuration." + mentionMissing(missing),
 		Fix: checkDisks,
+	}
+}
+
+// describeStalled covers a server whose disk hangs. It keeps leading its idle streams, and answers no request for them.
+func describeStalled(server string) *Outage {
+	return &Outage{
+		Code:   ServerStalled,
+		Server: server,
+		Title:  "NATS server " + server + " has stopped replicating",
+		Detail: "It is running, but its disk hangs or it has reached its storage limit, and some streams cannot be read.",
+		Fix: "# Check its log and its disk. If the disk hangs, kill the server, so that the others take over its streams.\n" +
+			"# If it is full, free some space or raise its storage limit, and restart it.",
 	}
 }
 

@@ -47,3 +47,14 @@ func TestSilenceIsAnOutageOnlyIfNothingIsAnswered(t *testing.T) {
 		}
 	}
 }
+
+func TestSilentFollowerIsStalledOnlyIfItRuns(t *testing.T) {
+	s := symptoms{running: map[string]bool{"a": true, "b": true}, silent: map[string]bool{"c": true}, hasLeaderElsewhere: true}
+	if o := s.judge(); o != nil {
+		t.Errorf("a server that is down explains no timeout, but got %v", o)
+	}
+	s.running["c"] = true
+	if o := s.judge(); o == nil || o.Code != ServerStalled || o.Server != "c" {
+		t.Errorf("got %v", o)
+	}
+}
