@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -45,7 +46,7 @@ func (w *world) startGrowing(ctx context.Context, options *server.Options) (io.C
 func (w *world) configureEmbedded(options *server.Options) embedded.Config {
 	cluster := embedded.Cluster{Name: options.Cluster.Name, Addr: options.Cluster.Advertise}
 	// The default would also change the timers of the testbed, whose servers would not announce that.
-	cluster.ElectionTimeout = wire.StockElectionTimeout
+	cluster.ElectionTimeout = cmp.Or(w.ElectionTimeout.Std(), wire.StockElectionTimeout)
 	for _, route := range options.Routes {
 		cluster.Peers = append(cluster.Peers, route.Host)
 	}

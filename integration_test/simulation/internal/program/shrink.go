@@ -11,6 +11,7 @@ import (
 // its Interleaving.
 func Shrink(p Program, hint string, fails func(*Program) bool) Program {
 	s := &shrinker{best: p, fails: fails}
+	s.attempt(func(p *Program) { p.ElectionTimeout = 0 })
 	s.attempt(func(p *Program) { p.Servers = 0 }) // This makes all further runs cheaper.
 	s.removeUnrelated(hint)
 	s.removeOps(func(_ int, op Op) bool { return op.Do.IsFault() })

@@ -11,6 +11,8 @@ type World struct {
 	Servers int `json:",omitempty"`
 	// Embedded puts each member into one process with the server of the same number. It needs Program.Disk.
 	Embedded bool `json:",omitempty"`
+	// ElectionTimeout is that of all servers, which announce it as embedded ones do. Zero means a stock nats-server.
+	ElectionTimeout Duration `json:",omitempty"`
 	// Small is a server that cannot reserve [HugeStream], unlike the others.
 	Small int `json:",omitempty"`
 	// Links has the maximum latencies of the processes whose links are faster than Program.Latency.
@@ -132,6 +134,9 @@ func (g *generator) chooseServers() {
 	}
 	if g.on[useEmbedded] {
 		p.Embedded = true
+		if p.Seed%4 != 0 { // Otherwise the cluster is from an earlier release.
+			p.ElectionTimeout = Second
+		}
 		p.Disk = true
 		// A member can crash at any time, and NATS may lose data if a second server fails during a replacement.
 		g.on[string(ReplaceServer)] = false
