@@ -25,6 +25,16 @@ var ownerRules = []rule{
 		(*checker).checkTaskGaps,
 	},
 	{
+		"hung-disk-stops-tasks", "guarantees.md#failures",
+		"Tasks run again after the elections that a hung disk causes.",
+		(*checker).checkTasksBesideHangs,
+	},
+	{
+		"hung-disk-ends-term", "guarantees.md#failures",
+		"With an election timeout of 1 s, a hung disk ends no term on the other copies.",
+		(*checker).checkTermsBesideHangs,
+	},
+	{
 		"task-disturbed", ownershipSource,
 		"A task is canceled only if its key is removed or gets another owner, and a brief failure of Ready moves no key.",
 		(*checker).checkTasksLast,

@@ -23,7 +23,7 @@ func ListCritical() []string {
 		"runs-twice-at-once", "series-overlaps", "terms-overlap", "ticks-overlap",
 	}
 	outage := []string{
-		"full-server-stalls", "job-stuck", "pool-starves", "stalls-after-backoff", "stalls-after-crash",
+		"full-server-stalls", "hung-disk-stops-tasks", "job-stuck", "pool-starves", "stalls-after-backoff", "stalls-after-crash",
 		"stalls-after-send", "stalls-after-wait", "task-stays-stopped",
 	}
 	return slices.Concat(loss, disorder, overlap, outage)
