@@ -48,6 +48,7 @@ func TestStreamThatIsBeingCreatedIsNotElsewhere(t *testing.T) {
 func openNothing() error { return nil }
 
 func TestDeposedLeaderIsNoSecondJetStream(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	for silence, want := range map[time.Duration]error{time.Millisecond: ErrSecondJetStream, time.Minute: nil} {
 		srv, err := server.NewServer(&server.Options{DontListen: true, NoSigs: true, NoSystemAccount: true})
