@@ -21,6 +21,9 @@ var electionTimeout = flag.Duration("election-timeout", 0, "the election timeout
 // loadLimit only ends a test that hangs.
 const loadLimit = 3 * time.Minute
 
+// slowElectionLimit is how long after the cut a disk that is too slow for elections recovers.
+const slowElectionLimit = time.Minute
+
 // load is a condition that can make a healthy server look silent.
 type load struct {
 	name          string
@@ -31,6 +34,9 @@ type load struct {
 	clients       int
 	leaderTimeout time.Duration // of the server that is cut off
 }
+
+// outlastsElections reports whether the six syncs of an election exceed the default timeout. It then succeeds only by chance.
+func (c load) outlastsElections() bool { return 6*c.syncDelay > time.Second }
 
 // Under each load, no term ends. Then the leader of the members and of a state store is cut off: its term ends
 // before the next one begins. No read is old, and no message or increment is lost.
@@ -46,11 +52,12 @@ func TestElectionTimeoutUnderLoad(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			l := newNetwork(t, 3, min(c.clients, 1))
-			defer c.start(l)()
+			endLoad := c.start(l)
+			defer endLoad()
 			defer func() {
 				history, _ := l.since(0)
 				history = slices.SortedStableFunc(slices.Values(history), func(a, b entry) int { return a.At.Compare(b.At) })
-				checkTerms(t, history)
+				c.checkTerms(t, history, l.hosts[0].name)
 				checkCounter(t, history)
 			}()
 			leader := l.hosts[0]
@@ -64,6 +71,9 @@ func TestElectionTimeoutUnderLoad(t *testing.T) {
 			l.awaitSince(l.now(), "a read at the leader", loadLimit, func(e entry) bool { return e.What == read && e.Node == leader.name })
 			from, cut := l.now(), time.Now()
 			l.cut(leader)
+			if c.outlastsElections() {
+				defer time.AfterFunc(slowElectionLimit, endLoad).Stop()
+			}
 			next := l.awaitSince(from, "the next term", loadLimit, func(e entry) bool { return e.What == acquired && e.ID == leader.name })
 			t.Logf("the next term began after %v", next.At.Sub(cut))
 			l.awaitSince(l.now(), "a write without the leader", loadLimit, func(e entry) bool { return e.What == wrote })
@@ -109,27 +119,29 @@ func (c load) start(l *lab) (stop func()) {
 	var throttles sync.WaitGroup
 	for _, h := range l.hosts {
 		if c.syncDelay > 0 {
-			delaySyncs(l.t, h.running(), c.syncDelay)
+			strace := delaySyncs(l.t, h.running(), c.syncDelay)
+			throttles.Go(func() {
+				<-done
+				if strace.Exited() {
+					l.t.Errorf("strace has exited early: %v", strace.Wait())
+				}
+				strace.Kill()
+			})
 		}
 		if c.hasHalfCore {
 			throttles.Go(func() { throttle(h.running(), done) })
 		}
 	}
-	return func() {
+	return sync.OnceFunc(func() {
 		close(done)
 		throttles.Wait()
-	}
+	})
 }
 
 // delaySyncs slows down a running process. Its start would not finish, because creating a stream takes several syncs.
-func delaySyncs(t *testing.T, p *natstest.Child, delay time.Duration) {
-	strace := natstest.Spawn(t, exec.Command("strace", "-f", "-qq", "-p", fmt.Sprint(p.PID()), "-o", "/dev/null",
+func delaySyncs(t *testing.T, p *natstest.Child, delay time.Duration) (strace *natstest.Child) {
+	return natstest.Spawn(t, exec.Command("strace", "-f", "-qq", "-p", fmt.Sprint(p.PID()), "-o", "/dev/null",
 		"-e", "trace=fsync,fdatasync", "-e", fmt.Sprintf("inject=fsync,fdatasync:delay_exit=%d", delay.Microseconds())))
-	t.Cleanup(func() {
-		if strace.Exited() {
-			t.Errorf("strace has exited early: %v", strace.Wait())
-		}
-	})
 }
 
 // throttle stops a process for half of every 100 ms, as the CPU limit of a container does to one that is busy.
@@ -170,8 +182,8 @@ func (l *lab) awaitHandled() {
 	})
 }
 
-// checkTerms lets terms end only after the cut. It logs those, because a repeated election can outlast any lease.
-func checkTerms(t *testing.T, history []entry) {
+// checkTerms lets only the terms of the victim end, unless the load keeps the others from electing a leader after the cut.
+func (c load) checkTerms(t *testing.T, history []entry, victim string) {
 	holders := map[string]string{}
 	var cut time.Time
 	for _, e := range history {
@@ -185,9 +197,12 @@ func checkTerms(t *testing.T, history []entry) {
 			holders[e.ID] = e.Node
 		case released:
 			delete(holders, e.ID)
-			if cut.IsZero() {
+			switch {
+			case cut.IsZero():
 				t.Errorf("%s lost lock %s at %s, before any fault: %s", e.Node, e.ID, clock(e.At), e.Text)
-			} else {
+			case e.Node != victim && !c.outlastsElections():
+				t.Errorf("%s lost lock %s %v after %s was cut off: %s", e.Node, e.ID, e.At.Sub(cut), victim, e.Text)
+			default:
 				t.Logf("%s lost lock %s %v after the cut", e.Node, e.ID, e.At.Sub(cut))
 			}
 		default:
