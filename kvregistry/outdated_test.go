@@ -72,6 +72,17 @@ func TestJoinAcceptsOtherMembersWithoutALease(t *testing.T) {
 	}
 }
 
+func TestCheckOfTheMembersDoesNotDelayJoin(t *testing.T) {
+	runSite(t, func(s site) {
+		for _, id := range []string{"first", "second"} {
+			begin := time.Now()
+			if s.join(Config{Node: id}); time.Since(begin) >= tickInterval {
+				s.t.Errorf("the %s Join has taken %v", id, time.Since(begin))
+			}
+		}
+	})
+}
+
 // outdatedLog counts the reports of an outdated member.
 type outdatedLog struct{ atomic.Int32 }
 
