@@ -50,7 +50,7 @@ func TestOldBacklogIsSevereUnlessItShrinks(t *testing.T) {
 					if strings.Contains(name, "events") {
 						cluster.Subscribe(n, "billing", handle, cluster.Concurrency(1))
 					} else {
-						cluster.Handle(n, handle, cluster.Concurrency(1))
+						cluster.Handle(n, handle, cluster.Concurrency(1), cluster.TimeLimit(2*c.run))
 					}
 				})
 				s.send(50, c.to)
