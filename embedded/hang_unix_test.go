@@ -17,6 +17,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/embedded/internal/natsimpl"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
@@ -48,6 +49,10 @@ func hangDisk(t *testing.T, s *Server) (resume func()) {
 	return resume
 }
 
+func readMetaGroup(s *Server) server.RaftzGroup {
+	return (*s.inst.NATS.Raftz(&server.RaftzOptions{}))[server.DEFAULT_SYSTEM_ACCOUNT][natsimpl.MetaGroup]
+}
+
 func awaitServerCount(t *testing.T, s *Server, want int) {
 	t.Helper()
 	natstest.Eventually(t, "the routes have changed", func() bool { return s.inst.CountServers() == want && !s.inst.LacksRoutes() })
@@ -71,8 +76,12 @@ func TestServerWithdrawsWhileItsDiskHangs(t *testing.T) {
 	if !errors.Is(err, nats.ErrNoServers) || !strings.Contains(err.Error(), sick.Name()+" has withdrawn") {
 		t.Errorf("a new client gets %v", err)
 	}
+	if own, others := readMetaGroup(sick).Term, readMetaGroup(servers[1]).Term; own > others {
+		t.Errorf("the server would return with the term %d, and depose the leader of term %d", own, others)
+	}
 	resume()
 	awaitServerCount(t, sick, 3)
+	natstest.Eventually(t, "the server can lead again", func() bool { return !readMetaGroup(sick).Observer })
 	must(0, put(within(t, time.Minute), jetStream(t, sick.Conn()), "after the hang"))
 	awaitReplicas(t, js, 3)
 	must(cluster.Dial(t.Context(), sick.ClientURL())).Close()
