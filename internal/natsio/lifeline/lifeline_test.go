@@ -229,3 +229,19 @@ func TestSecondConnectionKeepsTheLoginAndCallsNoHandler(t *testing.T) {
 		t.Error("it has a handler of the program")
 	}
 }
+
+// An announcement that a killed process leaves unread turns its orderly close into a reset.
+func TestLifelineReceivesNoAnnouncements(t *testing.T) {
+	t.Parallel()
+	config, certificate := secure(t, "")
+	url := natstest.Start(t, natstest.Account(), config).URL()
+	nc := natstest.Dial(t, url, nats.RootCAs(certificate))
+	line := open(t, nc)
+	if err := line.primary.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	// The first announcement follows the login, and names the account.
+	if main, own := nc.RemoteAccount(), line.primary.RemoteAccount(); main == "" || own != "" {
+		t.Errorf("the server has announced %q to the main connection, and %q to the lifeline", main, own)
+	}
+}
