@@ -45,6 +45,12 @@ func TestShortRunFreesTheLockOfAKilledOne(t *testing.T) {
 				s.t.Fatal(err)
 			}
 		}},
+		"beside another short run": {"b", func(s site, n linkedNode) {
+			other := s.join(Config{Node: "c"})
+			n.expectRefusal(s.t)
+			time.Sleep(5 * time.Second) // The holder is suspected by then.
+			time.AfterFunc(3*time.Second, func() { _ = other.Close() })
+		}},
 		"the next run has begun": {"b", func(s site, n linkedNode) {
 			n.expectRefusal(s.t)
 			time.Sleep(5 * time.Second) // The holder is suspected by then.
@@ -84,6 +90,7 @@ func TestLeaveDoesNotWaitForALeaseNeedlessly(t *testing.T) {
 		}},
 		"another member stays": {time.Minute, func(s site, holder linkedNode) {
 			s.join(Config{Node: "c"})
+			time.Sleep(lease.Default) // That shows it to be no short run.
 			holder.link.Vanish()
 		}},
 	} {
