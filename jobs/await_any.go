@@ -47,7 +47,7 @@ func OnSignal(name string, value any) Case { return Case{sourceSignal, name, val
 func OnPush(name string, value any) Case { return Case{sourcePush, name, value} }
 
 // OnJob is the case that another job has ended, as described for [AwaitJobs]. If the case wins, [Result] returns that job's
-// outcome immediately.
+// outcome immediately. Use it in a loop to keep a sliding window of children running.
 func OnJob(id string) Case { return Case{source: sourceJob, name: id} }
 
 // key returns the form in which the name of the case is stored.

@@ -32,7 +32,8 @@ type Filter struct {
 	WaitsFor string
 	// Labels are labels that the job has, with these exact values. See Label.
 	Labels map[string]string
-	// Since and Until select the jobs whose last update, Job.Changed, is at or after Since and before Until.
+	// Since and Until select the jobs whose last update, Job.Changed, is at or after Since and before Until. Since also
+	// speeds up a search of a large bucket, because older jobs are skipped.
 	Since, Until time.Time
 
 	// Limit is the number of jobs on a page. The default is 50, and the maximum is 1,000.

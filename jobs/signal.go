@@ -14,7 +14,7 @@ import (
 )
 
 // ErrTimeout means that a job has stopped waiting for a signal, or in [AwaitAny]. If a handler returns it, the job fails with code 408 and
-// is not retried.
+// is not retried. Callers of [Result] must check for that code, because their error does not match ErrTimeout.
 var ErrTimeout = jobrecord.ErrTimeout
 
 // AwaitSignal returns the value that [Signal] has sent to the job under the given name, even if it was sent before the

@@ -11,8 +11,8 @@ import (
 
 // Backup writes all streams of the NATS account, with their messages and consumers, into dir. The directory must be empty
 // or not exist; system files such as lost+found are ignored, so it can be the root of a volume. Each stream gets a
-// subdirectory in the format of "nats stream backup", and manifest.json lists them with their checksums. The largest stream
-// temporarily takes twice its space.
+// subdirectory in the format of "nats stream backup", and manifest.json lists them with their SHA-256 checksums. The
+// largest stream temporarily takes twice its space.
 //
 // The nodes can keep running. The backup holds what a crash of all nodes would have left at one moment during the call:
 // everything that was accepted before the call is either finished or still there, and recently finished work can run

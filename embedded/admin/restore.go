@@ -60,8 +60,8 @@ func CheckBackup(ctx context.Context, dir string) (BackupInfo, error) {
 // of backups such as that of [BackupEvery]. In the last case Restore takes the newest finished backup, and fails if that is
 // damaged or if the backups have several lineages. It checks the backup like [CheckBackup] before it writes anything.
 //
-// The buckets for locks and heartbeats are created empty, so that fencing tokens do not repeat. The nodes that were
-// running during the backup count as crashed.
+// The buckets for locks and heartbeats are created empty, so that fencing tokens do not repeat. The tokens continue at
+// the current time in microseconds. The nodes that were running during the backup count as crashed.
 //
 // Streams keep their number of replicas, or get as many as there are servers if that is fewer. In a cluster, the streams of a
 // standalone server get three, unless NATS refuses that.
