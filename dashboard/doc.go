@@ -2,13 +2,14 @@
 // membership and failovers, the backlog, throughput and latency of each message kind, jobs, queued messages, dead
 // letters, consumer groups, leaders, schedules, streams and NATS servers, and the results of health checks.
 //
-//	http.Handle("/cluster/", http.StripPrefix("/cluster", dashboard.Handler(node, dashboard.Config{})))
-//	http.Handle("/metrics", dashboard.Metrics(node))
+//	mux.Handle("/cluster/", http.StripPrefix("/cluster", dashboard.Handler(node, dashboard.Config{})))
+//	mux.Handle("/metrics", dashboard.Metrics(node))
 //
 // [Handler] serves the dashboard, its API and its event stream under any path. The node may be a member or an observer.
 // The dashboard has no authentication of its own: by default it is read-only and hides everything that can contain
-// customer data. Set [Config.Authorize] to restrict access or to allow more, and [Config.Enable] to manage jobs, queued
-// messages, consumer groups and streams. [Inspect] gives programs the state of the cluster without HTTP.
+// customer data. Set [Config.Authorize] to restrict access or to allow more. The actions that manage jobs, queued
+// messages, consumer groups and streams, or retire nodes, must also be listed in [Config.Enable]. [Inspect] gives
+// programs the state of the cluster without HTTP.
 //
 // An unwatched dashboard puts no load on the cluster. The first viewer starts a single polling loop in this process,
 // which all viewers share and which stops ten seconds after the last one has disconnected.

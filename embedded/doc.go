@@ -21,14 +21,15 @@
 //
 // # Guarantees
 //
-//  1. Start returns once JetStream accepts writes. A failed Start leaks no goroutine, listener or lock.
+//  1. Start returns once JetStream accepts writes. A failed Start leaks no goroutine, listener or lock. If it is
+//     canceled while the server recovers its directory, it releases them only when the recovery has finished.
 //  2. With Config.Dir, every write is synced to disk before it is acknowledged, unless Config.SyncEvery is set. Without
 //     Config.Dir, all data is in memory and is lost when the server stops.
 //  3. Only one server can use a directory at a time. A second one, in any process on the machine, gets ErrDirLocked.
 //     The operating system releases the lock when the process exits or crashes.
 //  4. A directory is bound to its server name and its mode (standalone or clustered), because a server in the other
 //     mode would delete the streams in it. Cluster.Grow converts a standalone directory, and loses nothing in a crash.
-//  5. Close may be called at any time, repeatedly and concurrently. When it returns, the server's goroutines have
+//  5. Close may be called at any time, repeatedly and concurrently. When it returns nil, the server's goroutines have
 //     exited, its connections are closed and the directory is unlocked.
 //  6. The server installs no signal handlers and never exits the process. If it fails, Done is closed and Err returns
 //     the cause.
@@ -38,8 +39,9 @@
 // An acknowledged message survives a crash of the process. It also survives a power loss unless SyncEvery is set.
 //
 // A server that has reached Config.MaxStore or Config.MaxMemory rejects writes until space is freed. If the disk fills
-// up before MaxStore is reached, or fails, nats-server stops writing until it restarts. Done is closed as soon as the disk
-// accepts writes again. Leave MaxStore at its default if other programs share the disk.
+// up before MaxStore is reached, or fails, nats-server stops writing until it restarts. The server then waits until the
+// disk accepts writes again before it stops and closes Done, so that a supervisor restarts the process only once. Leave
+// MaxStore at its default if other programs share the disk.
 //
 // Start verifies the stored data. A clustered server sets a damaged stream aside and copies it from its peers. If no
 // other server can replace it, Start changes nothing and returns ErrDamaged: see Config.AcceptLoss. The same applies
@@ -67,6 +69,7 @@ package embedded
 //     observes the server that they launch.
 //   - server.go, dial.go and system.go hold the rest of the API. config.go, cluster.go and users.go validate the
 //     configuration, env.go reads it from the environment, and options.go translates it for nats-server.
+//   - election.go chooses the election timeout of a clustered server.
 //   - role.go decides whether a copy of the program runs a server, and client.go connects one that does not.
 //   - internal/instance runs one nats-server, and internal/datadir manages its directory.
 //   - internal/integrity checks and repairs the store, and watches it while the server runs.

@@ -39,8 +39,8 @@
 //	catga:nats:shop:1 to :3  the same for each server of the NATS cluster "shop"
 //	catga:nodes:<id>         a member, after Announce
 //
-// A second standalone server needs another Redis database. The key of a server expires after 72 hours if the server has
-// a Dir, and otherwise after 10 s.
+// A second standalone server needs another Redis database. The key of a server expires 72 hours after its last renewal
+// if the server has a Dir, and otherwise after 10 s.
 //
 // A running server renews its key every second, so the key survives FLUSHDB, eviction and a restart of Redis. The
 // server also subscribes to the channel <key>@<database>, which makes a new process wait for the renewal. An ACL must

@@ -14,7 +14,7 @@
 //	err = tx.Commit()
 //
 // Delivery is at least once. [Once] makes a handler idempotent: its database changes, and the messages that it sends
-// in the same transaction, take effect exactly once.
+// in the same transaction, take effect exactly once. The inbox remembers a handled message for 7 days.
 //
 //	cluster.Handle(node, sqltx.Once(db, func(ctx context.Context, tx *sql.Tx, m *cluster.Msg[OrderPlaced]) error {
 //		_, err := tx.ExecContext(ctx, "UPDATE stock ...")

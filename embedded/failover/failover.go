@@ -15,8 +15,8 @@
 // that it leads. Such a spurious election loses no acknowledged message, but it briefly stalls writes and can cause
 // redeliveries. Idle servers also use more CPU, because they send more heartbeats.
 //
-// nats-server counts a peer as live for three heartbeat intervals, which is three quarters of the timeout, as it is by
-// default. A longer pause makes /healthz fail until the next heartbeat, so a probe must tolerate a single failure.
+// nats-server counts a peer as live for three heartbeat intervals, which is three quarters of the timeout. A longer
+// pause makes /healthz fail until the next heartbeat, so a probe must tolerate a single failure.
 //
 // # Compatibility
 //
