@@ -1,6 +1,7 @@
 //go:build linux
 
-// Package deploy checks the files for Docker and systemd. It is a module of its own, so that nobody else needs its libraries.
+// Package deploy checks the files for Docker and systemd, the Prometheus alerts and the Grafana queries. It is a module
+// of its own, so that nobody else needs its libraries.
 package deploy
 
 import (

@@ -1,5 +1,5 @@
 // Package trace propagates trace context in message headers: from the sender to the handler, and on to the messages
-// that the handler sends.
+// that the handler sends. Through [Workflow], package jobs also reports steps and waits to module otel.
 package trace
 
 import (

@@ -1,5 +1,6 @@
 // Package peering holds what a clustered server does about the other servers besides Raft: it agrees with them on the identity
-// of the cluster, remembers their names, syncs its store on their request, and explains why they are not connected.
+// of the cluster, remembers their names, syncs its store on their request, and explains why they are not connected. It
+// also fits the replicas of streams to the number of servers, and finds the servers for a process that runs none.
 package peering
 
 import (

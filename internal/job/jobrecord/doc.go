@@ -32,5 +32,6 @@
 //   - flow.go has the waits with several cases and the queues of values, and undo.go the undos, each with its events.
 //   - stop.go has the lease of a canceled handler, and receipt.go the signals that are late or were not received.
 //   - life.go has what outlasts a continuation, and round.go the events of Continue and PushOrStart.
+//   - replace.go decides whether a job can be replaced, and what is kept of it.
 //   - reconcile.go decides when a record that has not changed needs attention.
 package jobrecord

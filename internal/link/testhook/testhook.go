@@ -1,5 +1,6 @@
 // Package testhook connects the library to package clustertest, for the few things that a test harness cannot observe or
-// simulate from the outside: unsent outbox rows, the progress of topic followers, and the age of deduplication IDs.
+// simulate from the outside, such as unsent outbox rows, the progress of topic followers, the tasks of spreads, and the
+// age of deduplication IDs.
 //
 // It has no global state. clustertest attaches its [Harness] to the connection of each node that it starts, and every
 // other connection gets one that does nothing.

@@ -5,7 +5,8 @@
 //
 //   - Is a failed message retried, and with what backoff? [Runner.NextStep] in next.go decides, but schedules nothing.
 //     jitter.go spreads the backoffs.
-//     Package queue schedules the retry in its retry.go; package delivery does so for dispatched messages.
+//     Package queue schedules the retry in its retry.go, and package delivery does so for lanes. Keyed messages and
+//     events wait out their backoff in their dispatcher.
 //   - How many handlers of a kind run concurrently, and what does Pause stop? slots.go.
 //   - What does a job tell its runner, and when does it free its slot early? context.go.
 //   - Which messages do the cluster-wide limits not cover? limits.go.

@@ -1,8 +1,9 @@
-// Package msgstore writes durable messages to a cluster's JetStream streams and parses what it reads from them. Package
-// queue delivers the messages to handlers.
+// Package msgstore writes durable messages to a cluster's JetStream streams and parses what it reads from them.
+// Packages queue, keys and groups deliver the messages to handlers.
 //
-// A message is addressed to any node that handles its kind (stream WORK), to one node (MAIL), to all nodes (FANOUT) or
-// to a key (KEYS). Once Send returns nil, the message stays in its stream until it has been handled. A node that cannot
+// A message is addressed to any node that handles its kind (stream WORK, or LANES with flow control), to one node
+// (MAIL) or to a key (KEYS). Once Send returns nil, such a message stays in its stream until it has been handled.
+// Broadcasts (FANOUT), events (EVENTS) and the messages of topics (TOPICS) have a limited retention. A node that cannot
 // finish a message stores a copy elsewhere: in LATER for a retry, at another target, or in DEAD as a dead letter. The
 // server deduplicates that copy by its ID, so the original can be acknowledged afterwards without risking a loss or a
 // duplicate.

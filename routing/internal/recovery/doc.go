@@ -1,5 +1,5 @@
-// Package recovery fails over the durable messages of nodes that are gone. Keyed messages are the exception: package
-// keys fails them over.
+// Package recovery fails over the durable messages of nodes that are gone. Keyed messages, lanes and events are the
+// exceptions: the dispatchers of packages keys and groups fail them over.
 //
 //   - When a node is unresponsive or dead, or a new incarnation of it registers, one other node per kind releases the
 //     work-queue messages that it had in flight. They are redelivered after 300 ms. A kind with a ClusterLimit waits

@@ -8,7 +8,7 @@
 //  2. The node resends its reply, or reports "running" or "never-seen". After "never-seen" it rejects the request
 //     should it still arrive, so the caller can safely try another node.
 //  3. If nobody answers a query, the membership view decides. The caller keeps waiting for a live node; if the node
-//     is gone, the outcome of the call is unknown.
+//     is gone, the outcome of the call is unknown. With Request.FailsOverEarly, an unresponsive node counts as gone.
 //
 // An idempotent call with an unknown outcome is retried, on another node if there is one.
 //
@@ -17,7 +17,7 @@
 // queued.
 //
 // Subjects contain the incarnation token of the node, so a process that resumes after another has taken its ID receives
-// nothing addressed to its successor. Only broadcasts reach both.
+// nothing addressed to its successor. Only the subjects for all nodes and for any node reach both processes.
 //
 // # Where to look
 //
