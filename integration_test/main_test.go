@@ -7,7 +7,9 @@
 //	go test ./integration_test -run .             # NATS servers in memory
 //	go test ./integration_test -ground server     # one nats-server process with files
 //	go test ./integration_test -ground cluster    # three of them with three replicas
-//	go test ./integration_test/... -long          # the long version of this and all below
+//	go test ./integration_test -long              # the same, and also the slow tests
+//
+// Most suites in the subdirectories need the build tag long. Their package comments have the commands.
 package integration_test
 
 import (

@@ -2,7 +2,7 @@
 //
 //	go test -tags long ./integration_test/disks -long -rounds 100 -timeout 2h
 //
-// The differential test compares the check of the files with a plain nats-server. Run it for each new version of that:
+// The differential test compares the check of the files with a plain nats-server. Run it for each new server version:
 //
 //	tools/with-nats latest go test -tags long ./integration_test/disks -long -run PlainServer -rounds 500 -timeout 1h
 //

@@ -8,5 +8,5 @@
 //
 //	make hosts
 //
-// The switch and the checker have none and are tested with everything else.
+// The unit tests of the switch and the checker have the same tag.
 package hosts

@@ -1,8 +1,9 @@
-// Package sql_test checks the guarantees of package sqltx on real databases, which the tests start:
+// Package sql_test checks the guarantees of package sqltx on real databases, which the tests start. Its module is not
+// in the workspace, so run these commands in this directory with GOWORK=off:
 //
-//	go test ./...       # PostgreSQL and SQLite
-//	go test ./... -long # MySQL and MariaDB as well
-//	go test -run TestFaults -faults 5m -servers 3
+//	go test ./...                  # PostgreSQL and SQLite
+//	go test ./... -long -timeout 0 # MySQL and MariaDB as well, with 5 min of faults for each database
+//	go test -run TestFaults -faults 5m -servers 3 -timeout 0
 package sql_test
 
 import (

@@ -1,8 +1,8 @@
 // Package state_test uses package state as services do, also while NATS servers and processes fail at random.
 //
-//	go test ./integration_test/state -run .     # for 5 s
-//	go test ./integration_test/state -long      # for 30 s
-//	go test ./integration_test/state -run Random -for 5m -timeout 10m
+//	go test ./integration_test/state -run .     # without the random faults and the other slow tests
+//	go test ./integration_test/state -long      # everything, with 30 s of random faults
+//	go test ./integration_test/state -long -run Random -for 5m -timeout 10m
 package state_test
 
 import (
