@@ -11,7 +11,7 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-// shopNode is the node orders-1 of docs/operations.md over a connection of that
+// shopNode is the node orders-1 of docs/reference/permissions.md over a connection of that
 // user, not joined yet.
 func shopNode(t *testing.T, srv *natstest.Server, user string, log *slog.Logger) (*cluster.Node, *nats.Conn) {
 	t.Helper()

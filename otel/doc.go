@@ -24,6 +24,6 @@
 //
 // [Measure] reports the running handlers and the outcomes of jobs on each node. The oldest member and observers also
 // report the whole cluster: its members, backlogs, failures, dead letters, consumer groups, spreads, streams, servers and
-// backups. All of these names begin with "catga.", and https://github.com/catga/catga-go/blob/main/docs/observability.md#metrics
+// backups. All of these names begin with "catga.", and https://github.com/catga/catga-go/blob/main/docs/reference/metrics.md
 // lists them.
 package catgaotel

@@ -21,7 +21,7 @@
 //		return err
 //	}))
 //
-// See docs/sql.md for the guarantees and their limits.
+// The guide is docs/sql.md, and docs/guarantees.md#state-and-sql lists the guarantees.
 package sqltx
 
 // Where to look:

@@ -1,6 +1,6 @@
 //go:build wine
 
-// Package windows runs the getting-started program for windows/amd64 under Wine. It needs the Debian packages wine, wine64
+// Package windows runs examples/quickstart for windows/amd64 under Wine. It needs the Debian packages wine, wine64
 // and gcc-mingw-w64-x86-64:
 //
 //	go test -tags=wine ./integration_test/windows

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// wine is a private Wine installation with a Windows build of the getting-started program.
+// wine is a private Wine installation with a Windows build of examples/quickstart.
 type wine struct {
 	env     []string
 	program string
