@@ -43,6 +43,9 @@
 // disk accepts writes again before it stops and closes Done, so that a supervisor restarts the process only once. Leave
 // MaxStore at its default if other programs share the disk.
 //
+// A clustered server whose disk has hung for about 4 s disconnects its peers and network clients until the write returns, but
+// only while the other servers form a majority that can write. Done stays open.
+//
 // Start verifies the stored data. A clustered server sets a damaged stream aside and copies it from its peers. If no
 // other server can replace it, Start changes nothing and returns ErrDamaged: see Config.AcceptLoss. The same applies
 // if the whole store is gone from a directory that has been in use.
