@@ -3,6 +3,7 @@ package capacity
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
@@ -12,6 +13,7 @@ func TestServerThatHasStoppedJetStreamIsRecognized(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		mem := natstest.Memory(t)
 		s := mem.Server
+		synctest.Wait() // A goroutine of the server notes at its start whether JetStream is enabled.
 		const reports = "$SYS.REQ.ACCOUNT.$G.JSZ"
 		if err := s.SystemAccount().AddServiceExport(reports, nil); err != nil {
 			t.Fatal(err)
