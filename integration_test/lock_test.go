@@ -41,6 +41,9 @@ func TestPlacesOfALock(t *testing.T) {
 							natstest.Violationf(t, "fence %d twice: %v, held %v", l.Fence(), twice, l.Held())
 						}
 						time.Sleep(time.Millisecond) // the work
+						for most.Load() < places && ctx.Err() == nil {
+							time.Sleep(time.Millisecond) // On a busy machine, short terms need not overlap by chance.
+						}
 						return nil
 					}, cluster.Places(places))
 					if err != nil {
