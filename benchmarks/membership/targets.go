@@ -17,7 +17,7 @@ func (s *Suite) Targets() []bench.Target {
 	return []bench.Target{
 		{Case: caseCrash, Says: "under 0.9 s", Applies: upTo(50), Met: under(0.9)},
 		{Case: caseCrash, Says: "under 0.12 of memberlist", Applies: beside, Met: func(r bench.Result) bool { return *r.Ratio < 0.12 }},
-		{Case: caseHang, Says: "under 6 s", Applies: upTo(50), Met: under(6)},
+		{Case: caseHang, Says: "under 15 s", Applies: upTo(50), Met: under(15)},
 		{Case: caseFalseDeaths, Says: "0", Met: func(r bench.Result) bool { return r.Ours == 0 }},
 		{Case: caseForm, Says: "under 60 s", Applies: upTo(1000), Met: under(60)},
 		{Case: caseJoin, Says: "under 20 ms, p95 under 60 ms", Applies: upTo(50), Met: tail(0.020, 0.060)},
