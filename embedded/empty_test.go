@@ -140,7 +140,6 @@ func wantNoLeaders(t *testing.T, s *Server) (stop func()) {
 func TestEmptyServersWaitForTheSurvivor(t *testing.T) {
 	for _, name := range []string{"two are empty", "two are empty and may restore", "one has missed the creation"} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			cfgs := replaceableConfigs(t, 5)
 			cfgs[0].MaxStore, cfgs[1].MaxStore = tinyStore, tinyStore
 			stalled, resume := context.WithCancel(t.Context())
