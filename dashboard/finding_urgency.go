@@ -43,20 +43,31 @@ func (b backlog) isUrgent() bool {
 	return !b.isDraining()
 }
 
-// isInCrashLoop reports whether the nodes of the kind keep being lost, and none has run for long enough to show a trend. Their
+// isInCrashLoop reports whether the nodes of the kind keep restarting, and none has run for long enough to show a trend. Their
 // history would pass for that of a deployment.
 func (b backlog) isInCrashLoop() bool {
+	if hasStableHandler(b.state, b.name) {
+		return false
+	}
+	// A node that leaves before it exits is no loss, and an anonymous node is forgotten after a minute.
+	if since := b.state.evidence.since("restarting " + b.name); !since.IsZero() && b.state.Time.Sub(since) >= urgentAge {
+		return true
+	}
 	losses := 0
 	for _, m := range b.state.evidence.allMembers() {
 		if !slices.Contains(m.Kinds, b.name) {
 			continue
 		}
-		if m.State == cluster.Online && b.state.Time.Sub(m.Started) > urgentAge/2 {
-			return false
-		}
 		losses += len(gauges.ListLosses(m, b.state.Time))
 	}
 	return losses >= minCrashes
+}
+
+// hasStableHandler reports whether a node has handled a kind for long enough to show a trend.
+func hasStableHandler(s *State, kind string) bool {
+	return slices.ContainsFunc(s.evidence.allMembers(), func(m cluster.Member) bool {
+		return m.State == cluster.Online && slices.Contains(m.Kinds, kind) && s.Time.Sub(m.Started) > urgentAge/2
+	})
 }
 
 // isShrinking compares the peaks of a backlog in the two halves of the last urgentAge. Rates would not do, because long

@@ -167,3 +167,37 @@ func TestOldBacklogOfACrashLoopIsSevere(t *testing.T) {
 		s.wantLevel(codeKindBehind, "bad")
 	})
 }
+
+// Neither kind of restart leaves three losses in the member list.
+func TestOldBacklogOfARestartLoopIsSevere(t *testing.T) {
+	natstest.Heavy(t)
+	for _, id := range []string{"", "shop-1"} {
+		runScene(t, func(s *scene) {
+			metrics := Metrics(s.sender)
+			for restarts := range 10 {
+				worker := s.Node(id, func(n *cluster.Node) {
+					cluster.Handle(n, func(context.Context, *cluster.Msg[job]) error {
+						<-n.Leaving()
+						return cluster.ErrLeaving
+					}, cluster.Concurrency(1))
+				})
+				if restarts == 0 {
+					s.send(50, cluster.Any())
+				}
+				for range 3 {
+					s.wait(15 * time.Second)
+					page := httptest.NewRecorder()
+					metrics.ServeHTTP(page, httptest.NewRequestWithContext(s.t.Context(), http.MethodGet, "/", nil))
+					if restarts >= 8 {
+						s.wantText(page.Body.String(), `level="bad",role="symptom",subject="job"`)
+					}
+				}
+				if id == "" {
+					s.Kill(worker.ID())
+				} else {
+					s.must(worker.Leave(s.t.Context()))
+				}
+			}
+		})
+	}
+}
