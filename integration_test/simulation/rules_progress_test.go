@@ -180,7 +180,8 @@ func (k *checker) checkWasHeld(holds []hold, r *run, due duration) {
 	followsThrottled := func(c *call) bool {
 		return r.Key != "" && c.Key == r.Key && c.Do != program.Publish && isThrottled(c.Kind)
 	}
-	isUnthrottled := !isThrottled(r.handler) && k.Pool == 0 && len(k.findCalls(creates, followsThrottled)) == 0 && !k.isSuspect(r)
+	isUnthrottled := !isThrottled(r.handler) && k.Pool == 0 && len(k.findCalls(creates, followsThrottled)) == 0 &&
+		!k.isSuspect(r) && !k.followsSuspect(r, due)
 	k.countCase()
 	free := due
 	for _, h := range holds { // The run itself is the last hold that counts.
@@ -198,8 +199,26 @@ func (k *checker) checkWasHeld(holds []hold, r *run, due duration) {
 }
 
 // isSuspect reports whether the message of a run has to wait for other suspects, of any kind. According to constants.md, "a
-// node runs messages with 3 or more crashes one at a time".
-func (k *checker) isSuspect(r *run) bool { return k.countCrashesBefore(r) >= 3 }
+// node runs messages with 3 or more crashes one at a time". A crash also counts against a message that has been redelivered
+// after an earlier crash, and has not started again yet.
+func (k *checker) isSuspect(r *run) bool {
+	first := k.findRun(func(e *run) bool { return e.messageID == r.messageID && e.outcome == crashed })
+	crashes := map[duration]bool{}
+	for _, e := range k.runs {
+		if first != nil && e.outcome == crashed && e.end.at >= first.end.at && e.end.before(r.begin) {
+			crashes[e.end.at] = true
+		}
+	}
+	return len(crashes) >= 3
+}
+
+// followsSuspect reports whether a suspect has blocked the key of a run since the run was due.
+func (k *checker) followsSuspect(r *run, due duration) bool {
+	return r.Key != "" && k.anyRun(func(earlier *run) bool {
+		isAhead := earlier.Key == r.Key && earlier.group == r.group && earlier.begin.before(r.begin)
+		return isAhead && earlier.begin.at > due && k.isSuspect(earlier)
+	})
+}
 
 func (k *checker) countCrashesBefore(r *run) (crashes int) {
 	for _, earlier := range k.runs {
