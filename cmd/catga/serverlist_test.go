@@ -102,18 +102,21 @@ func TestOperatorSeesAndRemovesACrashedExternalServer(t *testing.T) {
 		system_account: OPS
 		no_auth_user: shop`)).Servers
 	s := &shop{url: servers[0].URL()}
-	n, err := cluster.New(natstest.Dial(t, s.url), cluster.Config{Cluster: "shop"})
-	if err != nil {
-		t.Fatal(err)
+	join := func() {
+		n, err := cluster.New(natstest.Dial(t, s.url), cluster.Config{Cluster: "shop"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = n.Close() })
+		if err := n.Join(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 	}
-	defer func() { _ = n.Close() }()
-	if err := n.Join(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	join()
 	lost := servers[2]
 	lost.Kill()
 	s.eventually(t, `NATS server `+lost.Name()+` is down`, "status")
-	if left := document[[]server](t, s, 0, "remove", lost.Name(), "--yes", "--user", "admin", "--password", "pw"); len(left) != 2 {
-		t.Errorf("the servers are %+v", left)
-	}
+	s.want(t, 2, `add a server, or run catga replicate 2`, "remove", lost.Name(), "--yes", "--user", "admin", "--password", "pw")
+	s.want(t, 0, ``, "replicate", "2")
+	join()
 }
