@@ -99,6 +99,7 @@ func (d *dispatcher) holdPausedKinds(now time.Time) {
 func (d *dispatcher) callWorker(kind string, o assignment, deadReason error) (result runResult, err error) {
 	next, release := d.pickWorkers(kind, o)
 	defer release()
+	var refusal runResult
 	for busy := []request.Node(nil); ; {
 		var node request.Node
 		a, err := d.Caller.Call(d.loop.CallContext(), func(tried []request.Node) (n request.Node, err error) {
@@ -118,6 +119,9 @@ func (d *dispatcher) callWorker(kind string, o assignment, deadReason error) (re
 				d.persistLocalRun(o, node)
 			}
 		}
+		if err != nil && refusal.Slots > 0 { // Until a long handler returns, the window gets no other offer.
+			result.worker, result.Slots = refusal.worker, refusal.Slots
+		}
 		if err != nil || result.Is != statusRefused {
 			return result, err
 		}
@@ -128,6 +132,7 @@ func (d *dispatcher) callWorker(kind string, o assignment, deadReason error) (re
 			return result, nil
 		}
 		busy = append(busy, node)
+		refusal = result
 	}
 }
 

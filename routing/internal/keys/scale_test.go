@@ -258,3 +258,33 @@ func reportOf(t *testing.T, n *node) overview.Answer {
 	n.Report(t.Context(), &a)
 	return a
 }
+
+// A window takes silence for acceptance, and each assignment costs a goroutine. While long handlers occupy all slots, only
+// refusals tell it how many there are.
+func TestLateRepliesDoNotFloodAFullWorker(t *testing.T) {
+	natstest.Heavy(t)
+	natstest.Bubble(t, func(t *testing.T) {
+		l := newLab(t)
+		var isStalled atomic.Bool
+		var stalled atomic.Int64
+		resume := make(chan struct{})
+		defer close(resume)
+		l.onPick = func() {
+			if isStalled.Load() {
+				stalled.Add(1)
+				<-resume
+			}
+		}
+		n := l.join(t, "n", func(ctx context.Context, _ *handler.Message) error {
+			<-ctx.Done()
+			return ctx.Err()
+		})
+		n.storeMany(t, 0, 3000, 0, func(i int) string { return fmt.Sprint(i) })
+		time.Sleep(3 * time.Second)
+		isStalled.Store(true)
+		time.Sleep(4 * time.Second)
+		if got := stalled.Load(); got == 0 || got > 400 {
+			t.Errorf("%d assignments wait for a worker with 16 slots", got)
+		}
+	})
+}
