@@ -203,9 +203,15 @@ func (k *checker) checkWasHeld(holds []hold, r *run, due duration) {
 // after an earlier crash, and has not started again yet.
 func (k *checker) isSuspect(r *run) bool {
 	first := k.findRun(func(e *run) bool { return e.messageID == r.messageID && e.outcome == crashed })
+	if first == nil {
+		return false
+	}
 	crashes := map[duration]bool{}
 	for _, e := range k.runs {
-		if first != nil && e.outcome == crashed && e.end.at >= first.end.at && e.end.before(r.begin) {
+		if e.outcome != crashed || e.end.at < first.end.at || !e.end.before(r.begin) {
+			continue
+		}
+		if k.Handles(e.process.index, r.handler) && r.Addresses(e.process.index) { // Only such a node can hold the message.
 			crashes[e.end.at] = true
 		}
 	}
