@@ -123,7 +123,7 @@ func (k *checker) grace() duration { return 200*millisecond + 20*k.Latency }
 
 // mayHaveActed reports whether a call may have had its effect. After a lost reply, its own write can make it fail.
 func (k *checker) mayHaveActed(c *call) bool {
-	return c.result != refused || !errors.Is(c.err, jobs.ErrNotEnded) && k.touchesCall(c)
+	return c.result != refused || c.processed > 0 || !errors.Is(c.err, jobs.ErrNotEnded) && k.touchesCall(c)
 }
 
 // settledAt returns when a call can no longer take effect.

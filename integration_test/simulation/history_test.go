@@ -73,6 +73,7 @@ type call struct {
 	result     result
 	err        error
 	value      int      // the version of a coalesced body, or the value of a signal or a push
+	processed  int      // the messages that a bulk operation has dropped or replayed, even if it has refused others
 	position   duration // to which a group has moved
 	job        jobs.Job // what Get has returned
 	seen       []string // the entries of a log, or the jobs that List has returned
