@@ -6,9 +6,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -46,7 +46,7 @@ func start(t *testing.T, bin string, s spec) *process {
 		t.Fatal(err)
 	}
 	p := &process{id: s.ID, api: s.API, cmd: exec.Command(bin, string(argument)), events: make(chan event, 10_000), done: make(chan struct{})}
-	p.cmd.Stderr = os.Stderr
+	p.cmd.Stderr = t.Output()
 	if p.stdin, err = p.cmd.StdinPipe(); err != nil {
 		t.Fatal(err)
 	}
@@ -78,6 +78,17 @@ func (p *process) kill() {
 	<-p.done
 }
 
+// dumpStacks makes a process that hangs print its goroutines and exit.
+func (p *process) dumpStacks() {
+	if p.cmd.Process.Signal(syscall.SIGQUIT) != nil {
+		return
+	}
+	select {
+	case <-p.done:
+	case <-time.After(10 * time.Second): // A stopped process does not handle signals.
+	}
+}
+
 // leave shuts the process down gracefully, and adds its last events to its log.
 func (p *process) leave(t *testing.T) {
 	t.Helper()
@@ -87,6 +98,7 @@ func (p *process) leave(t *testing.T) {
 	select {
 	case <-p.done:
 	case <-bounded(t).Done():
+		p.dumpStacks()
 		t.Fatalf("%s has not left within %v", p.id, limit)
 	}
 	for e := range p.events {
@@ -126,6 +138,7 @@ func (p *process) await(t *testing.T, what string) string {
 				return e.Text
 			}
 		case <-timeout:
+			p.dumpStacks()
 			t.Fatalf("%s: not within %v: %s", p.id, limit, what)
 		}
 	}
