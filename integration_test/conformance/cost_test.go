@@ -94,6 +94,7 @@ func TestMiddlewareFindsTheOutcomeStoredInABacklog(t *testing.T) {
 			}
 		})
 		l.start(first, p, succeed)
+		pass(time.Second) // PauseKind awaits only the members that the client has seen.
 		l.whilePaused(p, func() { l.send(p, names...) })
 		l.must(l.expectHandled(p, time.Second, names...))
 	})
