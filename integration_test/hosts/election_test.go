@@ -139,9 +139,13 @@ func (c load) start(l *lab) (stop func()) {
 }
 
 // delaySyncs slows down a running process. Its start would not finish, because creating a stream takes several syncs.
+//
+// nats-server replaces a small file, such as a vote, with an O_SYNC write, a rename and an fsync of the directory. strace cannot
+// select writes by the flags of their file, so it delays the rename in place of the write. That also delays the few other renames.
 func delaySyncs(t *testing.T, p *natstest.Child, delay time.Duration) (strace *natstest.Child) {
+	const calls = "fsync,fdatasync,/^rename"
 	return natstest.Spawn(t, exec.Command("strace", "-f", "-qq", "-p", fmt.Sprint(p.PID()), "-o", "/dev/null",
-		"-e", "trace=fsync,fdatasync", "-e", fmt.Sprintf("inject=fsync,fdatasync:delay_exit=%d", delay.Microseconds())))
+		"-e", "trace="+calls, "-e", fmt.Sprintf("inject=%s:delay_enter=%d", calls, delay.Microseconds())))
 }
 
 // throttle stops a process for half of every 100 ms, as the CPU limit of a container does to one that is busy.
