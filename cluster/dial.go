@@ -26,6 +26,9 @@ import (
 // the login; these timeouts grow to 2 s and 10 s while attempts fail. The delay grows too, with jitter: to under a second
 // while no server responds, to 3 s while logins are rejected, and to 30 s while logins are too slow. [nats.Timeout]
 // and [nats.ReconnectWait] set the initial values, and [nats.CustomReconnectDelay] replaces the delay.
+//
+// A reconnect does not wait for DNS. While DNS is slow or down, it uses the addresses that were resolved or in use within
+// the last 2 minutes. A dialer from [nats.SetCustomDialer] receives the host name, and must resolve it.
 func Dial(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn, error) {
 	nc, err := natsconn.Connect(ctx, urls, opts...)
 	if err != nil {

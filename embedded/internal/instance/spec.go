@@ -8,6 +8,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/catga/catga-go/internal/natsio/resolve"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -23,6 +24,8 @@ type Spec struct {
 	Peers            []string // as configured; empty for a standalone server
 	Servers          int      // the initial size of the cluster
 	OperatorPassword string
+
+	Names *resolve.Resolver // resolves Peers; all copies of the Spec share it
 
 	Log  *slog.Logger
 	Loud *slog.Logger // for warnings that must not be discarded

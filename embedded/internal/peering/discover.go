@@ -8,6 +8,7 @@ import (
 
 	"github.com/catga/catga-go/embedded/internal/instance"
 	"github.com/catga/catga-go/embedded/internal/natsimpl/routegate"
+	"github.com/catga/catga-go/internal/natsio/resolve"
 )
 
 // This file lets a process that runs no server find those of its cluster, through their route ports.
@@ -27,7 +28,12 @@ type Discovery []Peer
 // Discover probes all peers concurrently.
 func Discover(ctx context.Context, spec instance.Spec) Discovery {
 	cfg := configureProbe(spec)
-	addrs, hosts := expandPeers(ctx, spec.Peers)
+	addrs, hosts, err := resolvePeers(ctx, spec)
+	if err != nil {
+		contact := routegate.Contact{Addr: spec.Peers[0], Outcome: routegate.Unreachable, Err: err}
+		return Discovery{{Sighting: routegate.Sighting{Contact: contact}}}
+	}
+
 	found := make(Discovery, len(addrs))
 	var probes sync.WaitGroup
 	for n, addr := range addrs {
@@ -47,25 +53,25 @@ func configureProbe(spec instance.Spec) routegate.Config {
 	return routegate.Config{
 		Identity: routegate.Identity{Cluster: o.Cluster.Name},
 		User:     instance.RouteUser, Secret: o.Cluster.Password, TLS: o.Cluster.TLSConfig, Peers: spec.Peers,
+		Names: spec.Names,
 	}
 }
 
-// expandPeers resolves a single DNS name, and returns the configured host of each address too.
-func expandPeers(ctx context.Context, peers []string) (addrs, hosts []string) {
-	for _, peer := range peers {
+// resolvePeers returns the addresses to probe, and the configured host of each. It expands a single DNS name.
+func resolvePeers(ctx context.Context, spec instance.Spec) (addrs, hosts []string, err error) {
+	for _, peer := range spec.Peers {
 		host, port, _ := net.SplitHostPort(peer)
 		targets := []string{host}
-		if len(peers) == 1 {
-			if ips, err := net.DefaultResolver.LookupHost(ctx, host); err == nil { // Otherwise the probe reports the error.
-				targets = ips
-			}
+		if len(spec.Peers) == 1 {
+			targets, err = spec.Names.Lookup(ctx, host)
 		}
+
 		for _, target := range targets {
 			addrs = append(addrs, net.JoinHostPort(target, port))
 			hosts = append(hosts, host)
 		}
 	}
-	return addrs, hosts
+	return addrs, hosts, err
 }
 
 // chooseURLs prefers the configured host to the IP addresses that a server advertises, because certificates name that host, and
@@ -106,6 +112,16 @@ func (d Discovery) ListURLs() (urls []string) {
 	}
 	slices.Sort(urls)
 	return slices.Compact(urls)
+}
+
+// FindLookupError returns the error of a lookup that got no answer, or nil. The server with that name may be running.
+func (d Discovery) FindLookupError() error {
+	for _, p := range d {
+		if resolve.IsUnanswered(p.Err) {
+			return p.Err
+		}
+	}
+	return nil
 }
 
 // IsRefused reports whether most of the peers have another secret or cluster name, which waiting does not fix.

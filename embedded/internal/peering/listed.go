@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/embedded/internal/instance"
+	"github.com/catga/catga-go/internal/natsio/resolve"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -21,19 +22,36 @@ func AnnounceSize(ctx context.Context, spec instance.Spec) {
 	metadata := spec.Options.Metadata
 	metadata[wire.MetadataServers] = strconv.Itoa(spec.Servers)
 	hasPlainAddrs := metadata[wire.MetadataServerNames] == "" && len(spec.Peers) > 1
-	if hasPlainAddrs && !findOwnEntry(ctx, spec) {
+	if !hasPlainAddrs {
+		return
+	}
+
+	if isListed, isCertain := FindOwnEntry(ctx, spec); !isListed && isCertain {
 		metadata[wire.MetadataUnlisted] = "true"
 	}
 }
 
-// findOwnEntry reports whether one of the peers is known to be the route listener of this server. Behind NAT, none is.
-func findOwnEntry(ctx context.Context, spec instance.Spec) bool {
+// FindOwnEntry reports whether one of the peers is known to be the route listener of this server. Behind NAT, none is.
+// The result is uncertain if it depends on a lookup that got no answer.
+func FindOwnEntry(ctx context.Context, spec instance.Spec) (isListed, isCertain bool) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
+
+	var isFound, isUnanswered atomic.Bool
+	lookUp := func(host string) []string {
+		ips, err := spec.Names.Lookup(ctx, host)
+		if resolve.IsUnanswered(err) {
+			isUnanswered.Store(true)
+		}
+		return ips
+	}
+
 	listener := spec.Options.Cluster
-	own := listListeningIPs(ctx, listener.Host)
-	isOwn := func(ip net.IP) bool { return slices.ContainsFunc(own, ip.Equal) }
-	var isListed atomic.Bool
+	own := lookUp(listener.Host)
+	isOwn := func(ip string) bool {
+		return slices.ContainsFunc(own, func(bound string) bool { return isListeningOn(net.ParseIP(bound), net.ParseIP(ip)) })
+	}
+
 	var lookups sync.WaitGroup
 	for _, peer := range spec.Peers {
 		host, port, _ := net.SplitHostPort(peer)
@@ -41,27 +59,28 @@ func findOwnEntry(ctx context.Context, spec instance.Spec) bool {
 			continue
 		}
 		lookups.Go(func() {
-			if ips, _ := net.DefaultResolver.LookupIP(ctx, "ip", host); slices.ContainsFunc(ips, isOwn) {
-				isListed.Store(true)
+			if slices.ContainsFunc(lookUp(host), isOwn) {
+				isFound.Store(true)
 				cancel()
 			}
 		})
 	}
 	lookups.Wait()
-	return isListed.Load()
+	return isFound.Load(), isFound.Load() || !isUnanswered.Load()
 }
 
-// listListeningIPs returns the addresses of a listener on host, or none if they are unknown.
-func listListeningIPs(ctx context.Context, host string) (ips []net.IP) {
-	if !net.ParseIP(host).IsUnspecified() {
-		ips, _ = net.DefaultResolver.LookupIP(ctx, "ip", host)
-		return ips
+// isListeningOn reports whether a listener that is bound to an address accepts connections to ip.
+func isListeningOn(bound, ip net.IP) bool {
+	if !bound.IsUnspecified() {
+		return bound.Equal(ip)
 	}
+	if ip.IsLoopback() { // Debian maps the name of a machine to 127.0.1.1, which no interface lists.
+		return true
+	}
+
 	addrs, _ := net.InterfaceAddrs()
-	for _, addr := range addrs {
-		if network, ok := addr.(*net.IPNet); ok {
-			ips = append(ips, network.IP)
-		}
-	}
-	return ips
+	return slices.ContainsFunc(addrs, func(addr net.Addr) bool {
+		network, ok := addr.(*net.IPNet)
+		return ok && network.IP.Equal(ip)
+	})
 }

@@ -12,7 +12,7 @@ import (
 func HasWritableQuorum(ctx context.Context, spec instance.Spec, quorum int) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	addrs, hosts := expandPeers(ctx, spec.Peers)
+	addrs, hosts, _ := resolvePeers(ctx, spec) // After an error, no peer answers.
 	var mu sync.Mutex
 	writable := map[string]bool{} // by name, because a server can have several addresses
 	var probes sync.WaitGroup

@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/resolve"
 	"github.com/catga/catga-go/internal/setting"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -59,6 +60,11 @@ const (
 // If no server answers in time, the error wraps nats.ErrNoServers and the context's error. Other errors come from
 // nats.go.
 func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn, error) {
+	return ConnectWith(ctx, new(resolve.Resolver), urls, opts...)
+}
+
+// ConnectWith is like [Connect] for a caller that has already looked up the servers.
+func ConnectWith(ctx context.Context, names *resolve.Resolver, urls string, opts ...nats.Option) (*nats.Conn, error) {
 	servers, public, err := parseURLs(urls)
 	if err != nil {
 		return nil, err
@@ -98,7 +104,8 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 	}
 
 	last := errors.New("no answer")
-	d := installDialer(&o)
+	d := installDialer(ctx, &o, names)
+	d.refreshNames()
 	for begin, round := time.Now(), 1; ; round++ {
 		nc, err := connectOnce(ctx, o)
 		switch {

@@ -3,6 +3,7 @@
 //
 //   - connect.go waits for the first connection and explains why it fails.
 //   - backoff.go computes timeouts and delays that grow while attempts fail, and dialer.go applies them to nats.go.
+//   - pool.go chooses the server and the address of each attempt.
 //   - url.go validates URLs and hides their credentials.
 //   - capacity.go checks that the server accepts enough subscriptions, and hub.go multiplexes subjects over few of
 //     them.

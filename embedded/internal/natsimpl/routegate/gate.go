@@ -21,6 +21,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/catga/catga-go/embedded/internal/natsimpl/timers"
+	"github.com/catga/catga-go/internal/natsio/resolve"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -33,6 +34,7 @@ type Config struct {
 	User, Secret string      // Without a Secret, any credentials are accepted.
 	TLS          *tls.Config // nil for plaintext
 	Peers        []string    // the addresses of the routes, with the hosts for which their certificates are valid
+	Names        *resolve.Resolver
 	// OnRefusal is called with the reason whenever this server or another one refuses a greeting.
 	OnRefusal func(addr, reason string)
 	// OnUnchecked is called when a server is admitted although neither side has judged the identity of the other.
