@@ -29,6 +29,9 @@ import (
 //
 // A reconnect does not wait for DNS. While DNS is slow or down, it uses the addresses that were resolved or in use within
 // the last 2 minutes. A dialer from [nats.SetCustomDialer] receives the host name, and must resolve it.
+//
+// If the server has had no quorum for several seconds and another server has one, a node moves the connection there. It
+// finds that out with a brief second connection. Setting ReconnectToServerCB in the options turns this off.
 func Dial(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn, error) {
 	nc, err := natsconn.Connect(ctx, urls, opts...)
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/natsio/natsconn"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
@@ -221,7 +222,7 @@ func TestSecondConnectionKeepsTheLoginAndCallsNoHandler(t *testing.T) {
 		User: "app", Password: "open", AllowReconnect: true,
 		ConnectedCB: handler, ClosedCB: handler, DisconnectedErrCB: func(*nats.Conn, error) {},
 	}}
-	o := deriveOptions(nc, lineName)
+	o := natsconn.DeriveOptions(nc.Opts, lineName)
 	if o.User != "app" || o.Password != "open" || o.AllowReconnect {
 		t.Errorf("it logs in as %q with %q, and reconnects: %v", o.User, o.Password, o.AllowReconnect)
 	}

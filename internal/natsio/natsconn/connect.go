@@ -111,6 +111,7 @@ func ConnectWith(ctx context.Context, names *resolve.Resolver, urls string, opts
 		switch {
 		case err == nil:
 			d.recordLogin()
+			d.mover.recordAdvertised(nc)
 			return nc, nil
 		case ctx.Err() != nil:
 		case strings.Contains(strings.ToLower(err.Error()), "authorization"):
@@ -148,6 +149,18 @@ func ConnectWith(ctx context.Context, names *resolve.Resolver, urls string, opts
 			}
 		}
 	}
+}
+
+// DeriveOptions adapts o for a further connection that does not reconnect, and of which the program does not learn.
+func DeriveOptions(o nats.Options, name string) nats.Options {
+	o.Name = name
+	o.AllowReconnect, o.RetryOnFailedConnect = false, false
+	o.ConnectedCB, o.ReconnectedCB, o.ClosedCB = nil, nil, nil
+	o.DisconnectedCB = nil //nolint:staticcheck // A program can still set it.
+	o.DisconnectedErrCB, o.ReconnectErrCB = nil, nil
+	o.DiscoveredServersCB, o.LameDuckModeHandler = nil, nil
+	o.AsyncErrorCB = func(*nats.Conn, *nats.Subscription, error) {} // The default handler prints to stderr.
+	return o
 }
 
 // shareCredentials applies the first credentials in the URLs to the URLs that have none. nats.go does not, so it could not
