@@ -172,13 +172,22 @@ func (d blockDir) readConfig() (config server.FileStreamInfo, _ error) {
 // sumConfig returns what the checksum file should contain for a configuration.
 func (d blockDir) sumConfig(file string) string {
 	stored, _ := d.readFile(file) // readConfig reports the error.
-	return hex.EncodeToString(binary.LittleEndian.AppendUint64(nil, newHasher(d.name()).sumParts(stored)))
+	return formatChecksum(d.name(), stored)
+}
+
+func formatChecksum(owner string, config []byte) string {
+	return hex.EncodeToString(binary.LittleEndian.AppendUint64(nil, newHasher(owner).sumParts(config)))
 }
 
 func (d blockDir) isConfigIntact() bool { return d.matchesChecksum(d.configFile()) }
 
 func (d blockDir) matchesChecksum(file string) bool {
+	stored, _ := d.readFile(file) // readConfig reports the error.
+	return d.hasChecksumOf(stored)
+}
+
+func (d blockDir) hasChecksumOf(config []byte) bool {
 	sum, err := d.readFile(d.checksumFile())
 	d.recordAccessError(err)
-	return string(sum) == d.sumConfig(file)
+	return string(sum) == formatChecksum(d.name(), config)
 }

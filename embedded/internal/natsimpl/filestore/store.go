@@ -24,6 +24,10 @@ const (
 	expiryName = "thw.db"
 	// stagedSuffix marks a configuration or its key that nats-server has written, and renames once it has written the checksum.
 	stagedSuffix = ".new"
+	// tempSuffix marks a small file that nats-server is writing, and renames next.
+	tempSuffix = ".tmp"
+	// probePrefix starts the name of the empty file with which nats-server tests that it can write to a directory.
+	probePrefix = "_test_"
 )
 
 // Store is the directory in which a nats-server keeps its streams. It is not safe for concurrent use.

@@ -1,0 +1,103 @@
+package filestore
+
+import (
+	"bytes"
+	"os"
+	"slices"
+	"testing"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natstest"
+)
+
+func TestChangeIsSettledOnlyIfNoMessageCanBeLost(t *testing.T) {
+	natstest.Scenario(t)
+	const config, checksum = streamsDir + "/S/meta.inf", streamsDir + "/S/meta.sum"
+	lowerLimit := func(s *Store) {
+		changed := bytes.Replace(must(s.readFile(config)), []byte(`"max_msgs":3`), []byte(`"max_msgs":1`), 1)
+		must(0, os.WriteFile(s.resolve(config), changed, 0o600))
+	}
+	lowerLimitBesideOtherChecksum := func(s *Store) {
+		lowerLimit(s)
+		must(0, os.WriteFile(s.resolve(checksum+tempSuffix), must(s.readFile(checksum)), 0o600))
+	}
+	removeConfig := func(s *Store) { must(0, os.Remove(s.resolve(config))) }
+
+	for name, c := range map[string]struct {
+		change            func(*Store)
+		hasCopy, isSealed bool
+		want              Action // Without one, the store must be refused.
+	}{
+		"flipped limit":                      {change: lowerLimit},
+		"flipped limit during an update":     {change: lowerLimitBesideOtherChecksum},
+		"flipped limit with a copy":          {change: lowerLimit, hasCopy: true, want: RestoredConfig},
+		"missing configuration":              {change: removeConfig, want: FinishedDeletion},
+		"missing configuration with a copy":  {change: removeConfig, hasCopy: true, want: RestoredConfig},
+		"missing configuration after a stop": {change: removeConfig, isSealed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := fillStore(t, t.TempDir(), "", jetstream.StreamConfig{MaxMsgs: 3}, 3, 5)
+			if c.hasCopy {
+				s.RecordConfigs(nil)
+			}
+			if c.isSealed {
+				must(0, s.Seal(nil))
+			}
+			c.change(s)
+
+			var got Action
+			for _, settled := range must(s.SettleInterruptedChanges("i")) {
+				got = settled.Action
+			}
+			if got != c.want {
+				t.Errorf("got the action %q, want %q", got, c.want)
+			}
+			if got, want := isDamaged(t, s), c.want == ""; got != want {
+				t.Errorf("damaged = %v, want %v", got, want)
+			}
+			block := s.streamDir("S").blockFile(1)
+			if c.want == FinishedDeletion {
+				block = "../" + AsideDir + "/i/" + block
+			}
+			if !s.exists(block) {
+				t.Errorf("%s is missing, want the messages there", block)
+			}
+		})
+	}
+}
+
+// The file system decides in which order a deletion removes the files, so a trace shows only one of the orders.
+func TestConsumerCanBeCreatedOverAnyRemainsOfItsDeletion(t *testing.T) {
+	natstest.Scenario(t)
+	files := []string{"meta.inf", "meta.sum", "meta.key", "o.dat"}
+	create := func(js jetstream.JetStream) {
+		must(js.CreateConsumer(t.Context(), "S", jetstream.ConsumerConfig{Durable: "c"}))
+	}
+	for _, key := range []string{"", "secret"} {
+		for subset := range 1 << len(files) {
+			removed := slices.DeleteFunc(slices.Clone(files), func(file string) bool { return subset>>slices.Index(files, file)&1 == 0 })
+			dir := t.TempDir()
+			s := fillStore(t, dir, key, jetstream.StreamConfig{}, 1, 5)
+			useServer(t, dir, key, func(js jetstream.JetStream) {
+				create(js)
+				must(must(js.Consumer(t.Context(), "S", "c")).Next())
+				natstest.Eventually(t, "the delivery is stored", func() bool { return must(s.streamDir("S").readPosition("c")) == 1 })
+			})
+			for _, file := range removed {
+				must(0, os.RemoveAll(s.resolve(streamsDir+"/S/obs/c/"+file)))
+			}
+
+			must(s.SettleInterruptedChanges("i"))
+			if isDamaged(t, s) {
+				t.Fatalf("key %q, without %v: got damage, want none", key, removed)
+			}
+			useServer(t, dir, key, create)
+			useServer(t, dir, key, func(js jetstream.JetStream) {
+				if _, err := js.Consumer(t.Context(), "S", "c"); err != nil {
+					t.Errorf("key %q, without %v: Consumer() after a restart = %v, want nil", key, removed, err)
+				}
+			})
+		}
+	}
+}
