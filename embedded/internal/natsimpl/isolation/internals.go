@@ -29,7 +29,7 @@ func findInternals(srv *server.Server) (internals, error) {
 	in.clients, _ = readLocked[net.Listener](s, "listener").(*net.TCPListener)
 	in.peers, _ = readLocked[net.Listener](s, "routeListener").(*net.TCPListener)
 	hasRoutes := in.routes[0].IsValid() && in.routes[1].IsValid()
-	if in.debug == nil || in.clients == nil || in.peers == nil || !hasRoutes {
+	if in.debug == nil || in.mu == nil || in.clients == nil || in.peers == nil || !hasRoutes {
 		return internals{}, fmt.Errorf("%w: cannot find the connections of nats-server %s", errors.ErrUnsupported, server.VERSION)
 	}
 	return in, nil

@@ -2,6 +2,7 @@ package isolation
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"strings"
 	"sync"
@@ -76,4 +77,27 @@ func TestFirstClientAfterAnIsolationIsAccepted(t *testing.T) {
 		t.Fatalf("Connect after the isolation = %v, want nil", err)
 	}
 	nc.Close()
+}
+
+func TestIsolationIsConfirmedOnlyIfItHoldsTheDials(t *testing.T) {
+	natstest.Scenario(t)
+	t.Parallel()
+	for wording, want := range map[string]error{dialFormat: nil, "Dialing route ": errors.ErrUnsupported} {
+		t.Run(wording, func(t *testing.T) {
+			t.Parallel()
+			var isolator Isolator
+			srv := startPair(t, func(format string, args []any) bool {
+				return isolator.Intercept(strings.Replace(format, dialFormat, wording, 1), args)
+			})
+			end, err := isolator.disconnect(srv, nil, "withdrawn", newSpawner(t))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer end()
+
+			if err := isolator.awaitHeldDial(); !errors.Is(err, want) {
+				t.Errorf("awaitHeldDial() = %v, want %v", err, want)
+			}
+		})
+	}
 }
