@@ -100,7 +100,7 @@ func (s *Store) WriteMarks(marks map[string]Mark) error { return s.writeLedger(l
 
 // Seal syncs the files of a stopped server and records them, so that the next check finds any change.
 func (s *Store) Seal(marks map[string]Mark) error {
-	before, err := s.listFiles()
+	before, err := s.listFiles(streamsDir, groupsDir)
 	if err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (s *Store) Seal(marks map[string]Mark) error {
 		files[file] = sealedFile{Size: stat.size, CRC: &crc}
 	}
 	// The shutdown of nats-server does not wait for all of its goroutines.
-	if after, err := s.listFiles(); err != nil || !maps.Equal(before, after) {
+	if after, err := s.listFiles(streamsDir, groupsDir); err != nil || !maps.Equal(before, after) {
 		return errors.Join(errors.New("its files are still changing"), err)
 	}
 	return s.writeLedger(ledger{Marks: marks, Files: files})
@@ -139,8 +139,8 @@ func (s *Store) Seal(marks map[string]Mark) error {
 
 type fileStat struct{ size, modified int64 }
 
-// listFiles returns the files of the streams and Raft groups, except those that nats-server is deleting.
-func (s *Store) listFiles() (map[string]fileStat, error) {
+// listFiles returns the files in some directories, except those that nats-server is deleting.
+func (s *Store) listFiles(dirs ...string) (map[string]fileStat, error) {
 	files := map[string]fileStat{}
 	visit := func(file string, entry fs.DirEntry, err error) error {
 		switch {
@@ -153,17 +153,28 @@ func (s *Store) listFiles() (map[string]fileStat, error) {
 			if err == nil {
 				files[file] = fileStat{info.Size(), info.ModTime().UnixNano()}
 			}
-			return err
+			return ignoreMissing(err)
 		case strings.HasPrefix(entry.Name(), "."), entry.Name() == "__msgs__", entry.Name() == "batches":
 			return fs.SkipDir
 		}
 		return nil
 	}
-	root := os.DirFS(s.root)
-	return files, errors.Join(fs.WalkDir(root, streamsDir, visit), fs.WalkDir(root, groupsDir, visit))
+
+	var errs []error
+	for _, dir := range dirs {
+		errs = append(errs, fs.WalkDir(os.DirFS(s.root), dir, visit))
+	}
+	return files, errors.Join(errs...)
 }
 
-// syncFiles syncs files and the directories that lead to them.
+func ignoreMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// syncFiles syncs the files that still exist, and the directories that lead to them.
 func (s *Store) syncFiles(files []string) error {
 	errs := make([]error, len(files))
 	slots := make(chan struct{}, concurrentSyncs)
@@ -177,7 +188,7 @@ func (s *Store) syncFiles(files []string) error {
 	}
 	seen := map[string]bool{}
 	for n, file := range files {
-		spawn(func() { errs[n] = durable.SyncFile(s.resolve(file)) })
+		spawn(func() { errs[n] = ignoreMissing(durable.SyncFile(s.resolve(file))) })
 		for dir := path.Dir(file); !seen[dir]; dir = path.Dir(dir) {
 			seen[dir] = true
 			spawn(func() { durable.SyncDir(s.resolve(dir)) })

@@ -135,6 +135,18 @@ func (g *VoteGuard) IsRecovering(group string) bool {
 	return g.restricts(group)
 }
 
+// ListRecovered returns the groups of the server that are complete, although they may not be synced to disk.
+func (g *VoteGuard) ListRecovered() (groups []string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for group := range g.own {
+		if !g.restricts(group) {
+			groups = append(groups, group)
+		}
+	}
+	return groups
+}
+
 // ListMissingServers returns the sorted names of the servers that a group without a leader is waiting for.
 func (g *VoteGuard) ListMissingServers() (names []string) {
 	g.mu.Lock()
