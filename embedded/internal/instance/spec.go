@@ -1,9 +1,11 @@
 package instance
 
 import (
+	"context"
 	"crypto/rand"
 	"log/slog"
 	"maps"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -33,6 +35,8 @@ type Spec struct {
 	// IsScout makes the server announce JetStream without running it. If it announced none, peers without a leader would
 	// shrink the cluster, and its quorum, to the servers that do.
 	IsScout bool
+	// ProveVoteGuard tests the vote guard in a scratch directory. It is nil for a verified version of nats-server.
+	ProveVoteGuard func(ctx context.Context, dir string) error
 	// BeforeStop, unless it is nil, is called before the shutdown. Its result is called afterwards, while the directory is
 	// still locked.
 	BeforeStop func(*Instance) (afterStop func())
@@ -67,6 +71,14 @@ func (s Spec) Closed(role string) Spec {
 	o.Authorization, o.Users, o.Nkeys, o.TLSConfig = rand.Text(), nil, nil, nil
 	o.HTTPHost, o.HTTPPort = "", 0 // A probe must not find the server healthy yet.
 	o.MaxPayload = min(max(o.MaxPayload, server.MAX_PAYLOAD_SIZE)+headerAllowance, server.MAX_PENDING_SIZE)
+	return s
+}
+
+// Scout returns a closed server that can neither vote nor lead, and that announces which of its copies are intact.
+func (s Spec) Scout(role string, intact []string) Spec {
+	s = s.Closed(role)
+	s.IsScout = true
+	s.Options.Metadata[wire.MetadataIntactCopies] = strings.Join(intact, " ")
 	return s
 }
 

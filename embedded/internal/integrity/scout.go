@@ -2,12 +2,10 @@ package integrity
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"github.com/catga/catga-go/embedded/internal/instance"
 	"github.com/catga/catga-go/embedded/internal/natsimpl/filestore"
-	"github.com/catga/catga-go/internal/wire"
 )
 
 // ElectionTimeout is how long a scout waits for leaders before it continues without their word.
@@ -19,8 +17,5 @@ func (s *Store) LaunchScout(ctx context.Context) (*instance.Instance, error) {
 	for _, c := range s.report.Select(func(c *filestore.Copy) bool { return len(c.Damage) == 0 && len(c.Groups) > 0 }) {
 		intact = append(intact, c.Name)
 	}
-	spec := s.spec.Closed("scout")
-	spec.IsScout = true
-	spec.Options.Metadata[wire.MetadataIntactCopies] = strings.Join(intact, " ")
-	return instance.Launch(ctx, spec, s.dir)
+	return instance.Launch(ctx, s.spec.Scout("scout", intact), s.dir)
 }

@@ -20,8 +20,24 @@ const verifiedVersions = "2.15.3 2.15.4"
 //	any other file that cannot be read   proof     a warning   not read
 //	the Raft timers                      set       set         unsupported
 //
-// The rest needs no version. The route gate greets its peers even if it does not recognize the log, an unknown message
-// keeps its level, and unknown files count as data.
+// The hooks into a running server are checked as follows, and tell the user if they fail:
+//
+//	Hook       Check                                              If it fails
+//	natsraft   unless Verified, an election of two scratch        Clustered servers warn. One that lacks Raft logs
+//	(votes)    servers at each start of a clustered server        refuses to join a cluster that may have data.
+//	natsraft   none, because it uses only the public API          Nothing is logged. A former leader catches up
+//	(rollback)                                                    as slowly as with a stock server.
+//	isolation  the private fields at each withdrawal and, unless  The server stays in its cluster, and logs the
+//	           Verified, that a dial of a route is held           error "cannot withdraw".
+//	timers     the values of the variables, before they are set   Start logs "cannot set the election timeout".
+//	routegate  a route without a greeting makes it greet all      The warning "admitted a server without checking"
+//	           peers
+//	filestore  the table above. Unknown files count as data.      The warning "checksums ... were not verified"
+//	rekey      nats-server itself reads and writes the copies     Start fails with "cannot rotate", or names a stream.
+//	serverlog  none; an unknown message keeps its level           Routine messages appear as warnings.
+//	texts.go   only by the tests of this repository               Start quotes a problem without advice. A write
+//	                                                              error is logged, but does not stop the server, and
+//	                                                              a stop does not wait for the recovery.
 type Support int
 
 // These are the levels of support, in ascending order.
@@ -55,4 +71,11 @@ func findSupport(version string) Support {
 func DescribeMismatch() string {
 	return fmt.Sprintf("Catga was verified with nats-server %s, and this program has %s",
 		strings.ReplaceAll(verifiedVersions, " ", ", "), server.VERSION)
+}
+
+// AdviseOnVersion says how to get a verified nats-server. Unlike a requirement, a replacement overrides other modules.
+func AdviseOnVersion() string {
+	const module = "github.com/nats-io/nats-server/v2"
+	latest := verifiedVersions[strings.LastIndex(verifiedVersions, " ")+1:]
+	return fmt.Sprintf("update Catga, or rebuild the program after `go mod edit -replace %s=%s@v%s && go mod tidy`", module, module, latest)
 }
