@@ -17,3 +17,10 @@ const MetadataFittedReplicas = "catga.fitted-replicas"
 
 // StreamCensus is the subject in the system account on which an embedded server counts and names the streams of the cluster.
 const StreamCensus = subjectPrefix + "servers.streams"
+
+// ServerStopping is the subject in the system account on which an embedded server publishes its ID when it begins to stop.
+const ServerStopping = subjectPrefix + "servers.stopping"
+
+// LeavingProbe returns the subject on which the nodes answer while they shut down. It belongs to the family [ServerProbe], which
+// the permissions of every release allow.
+func (c Cluster) LeavingProbe() string { return c.Subject(ServerProbe, "leaving") }
