@@ -19,6 +19,7 @@ var corePublishers = map[string]string{
 	"buckets.Store.Unlock":             "a notice",
 	"groups.dispatcher.acknowledge":    "an ack",
 	"groupstate.Store.Notify":          "a notice",
+	"instance.Instance.linger":         "a notice",
 	"kvregistry.Registry.openLifeline": "a notice",
 	"msgstore.Store.SetPaused":         "a notice",
 	"queue.Queue.announceStop":         "a notice",
