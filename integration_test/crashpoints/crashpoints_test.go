@@ -13,6 +13,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -24,7 +25,7 @@ import (
 
 var (
 	startsAll = flag.Bool("all", false, "start every state instead of a sample")
-	workers   = flag.Int("workers", 12, "how many states run concurrently")
+	workers   = flag.Int("workers", 6, "how many states run concurrently")
 	keepDir   = flag.String("keep", "", "a directory that receives the states that fail")
 )
 
@@ -67,6 +68,7 @@ func (s state) describe() string {
 }
 
 func testCrashPoints(t *testing.T, s setup) {
+	natstest.Scenario(t)
 	states := captureStates(t, s)
 	t.Logf("%d distinct states", len(states))
 	if !*startsAll {
@@ -75,6 +77,8 @@ func testCrashPoints(t *testing.T, s setup) {
 	if len(states) == 0 {
 		t.Fatal("got no state to start")
 	}
+
+	sortByNovelty(states)
 
 	queue := make(chan state)
 	var working sync.WaitGroup
@@ -118,6 +122,18 @@ func captureStates(t *testing.T, s setup) (states []state) {
 	return states
 }
 
+// sortByNovelty puts the first state of each kind before the second of any, so that a long run finds a fault early.
+func sortByNovelty(states []state) {
+	counts := map[string]int{}
+	ranks := map[int]int{}
+	for _, next := range states {
+		kind := fmt.Sprint(next.describe(), strings.Contains(next.after.paths[0], "/_js_/"))
+		ranks[next.number] = counts[kind]
+		counts[kind]++
+	}
+	slices.SortStableFunc(states, func(a, b state) int { return ranks[a.number] - ranks[b.number] })
+}
+
 // selectSample returns the first state of each kind in which a change of several files is half done.
 func selectSample(states []state, s setup) (sample []state) {
 	pattern := regexp.MustCompile(`:(create:(_test_|meta.sum)|(rename|remove):(meta|msgs|N.key|N.blk))`)
@@ -145,7 +161,7 @@ func testState(t *testing.T, s setup, crashed state) {
 	defer log.Close()
 
 	p := &program{setup: s, log: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))}
-	if crashed.number%2 == 0 { // A server that returns to a running cluster consults its peers first.
+	if crashed.acknowledged > 0 && crashed.number%2 == 0 { // A server that returns to a running cluster consults its peers first.
 		p.headStart = 5 * time.Second
 	}
 	defer p.stopAll()
@@ -158,7 +174,12 @@ func testState(t *testing.T, s setup, crashed state) {
 		return
 	}
 
-	natstest.Violationf(t, "after %v: %v\n%.5000s", crashed.after, err, must(os.ReadFile(log.Name())))
+	report := fmt.Sprintf("after %v: %v\n%.5000s", crashed.after, err, must(os.ReadFile(log.Name())))
+	if errors.Is(err, context.DeadlineExceeded) { // A busy machine can cause that.
+		t.Error(report)
+	} else {
+		natstest.Violationf(t, "%s", report)
+	}
 	if *keepDir != "" {
 		crashed.files.writeTo(must(os.MkdirTemp(*keepDir, fmt.Sprint(crashed.number, "-"))))
 	}
