@@ -101,21 +101,21 @@ func TestWrongValuesAreNamed(t *testing.T) {
 		return Config{Dir: "d", Cluster: Cluster{Name: "shop", Addr: ":6222", Secret: "s", Peers: all}}
 	}
 	for want, c := range map[string]Config{
-		`Addr "4222" is not host:port: use 127.0.0.1:4222`:        {Addr: "4222"},
-		`Addr "localhost" is not host:port`:                       {Addr: "localhost"},
-		`Monitor "8222" is not host:port`:                         {Monitor: "8222"},
-		`Name "nats-1.example.com" must be`:                       {Name: "nats-1.example.com"},
-		`MaxStore is -1: use 0 for the default, or bytes`:         {MaxStore: -1},
-		`SyncEvery is -1ns: use`:                                  {SyncEvery: -1},
-		`Users[0] "u" has "c..d", which is not a subject`:         {Addr: ":0", Users: []User{{Name: "u", Password: "p", Publish: []string{"c..d"}}}},
-		`Cluster.Peers contains "a:1" twice`:                      peers("a:1", "b:1", "a:1"),
-		`Cluster.Peers has "nats-route://a:1", which is not host`: peers("nats-route://a:1", "b:1", "c:1"),
-		`Token has a line break`:                                  {Addr: ":0", Token: "abc\r"},
-		`Token has white space or quotes`:                         {Addr: ":0", Token: "abc "},
-		`Token contains a space`:                                  {Addr: ":0", Token: "a b"},
-		`Token contains one of @ / :`:                             {Addr: ":0", Token: "a@b"},
-		`Cluster.Secret has a line break`:                         {Dir: "d", Cluster: Cluster{Name: "shop", Secret: "s\r"}},
-		`Cluster.Peers has 0 addresses`:                           peers(""),
+		`Addr "4222" is not host:port: use 127.0.0.1:4222`:  {Addr: "4222"},
+		`Addr "localhost" is not host:port`:                 {Addr: "localhost"},
+		`Monitor "8222" is not host:port`:                   {Monitor: "8222"},
+		`Name "nats-1.example.com" must be`:                 {Name: "nats-1.example.com"},
+		`MaxStore is -1: use 0 for the default, or bytes`:   {MaxStore: -1},
+		`SyncEvery is -1ns: use`:                            {SyncEvery: -1},
+		`Users[0] "u" has "c..d", which is not a subject`:   {Addr: ":0", Users: []User{{Name: "u", Password: "p", Publish: []string{"c..d"}}}},
+		`Cluster.Peers contains "a:1" twice`:                peers("a:1", "b:1", "a:1"),
+		`Cluster.Peers has "http://a:1", which is not host`: peers("http://a:1", "b:1", "c:1"),
+		`Token has a line break`:                            {Addr: ":0", Token: "abc\r"},
+		`Token has white space or quotes`:                   {Addr: ":0", Token: "abc "},
+		`Token contains a space`:                            {Addr: ":0", Token: "a b"},
+		`Token contains one of @ / :`:                       {Addr: ":0", Token: "a@b"},
+		`Cluster.Secret has a line break`:                   {Dir: "d", Cluster: Cluster{Name: "shop", Secret: "s\r"}},
+		`Cluster.Peers has 0 addresses`:                     peers(""),
 	} {
 		if _, err := c.validate(); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
