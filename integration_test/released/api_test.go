@@ -30,6 +30,7 @@ func TestProgramsCompile(t *testing.T) {
 		releasetest.Fifth:   third,
 		releasetest.Sixth:   third,
 		releasetest.Seventh: third,
+		releasetest.Eighth:  third,
 	}
 	forEachRelease(t, firstAPI, func(t *testing.T, release *version) {
 		dirs := public[release.commit]

@@ -31,10 +31,11 @@ const (
 	fifthAPI                  // continued and replaced jobs, large inputs and skipped undos
 	sixthAPI                  // spreads, readiness, pending dead-letter hooks and manifests of backups
 	seventhAPI                // leases
+	eighthAPI                 // named peers
 )
 
 var (
-	current  = newVersion("", seventhAPI, currentDeps)
+	current  = newVersion("", eighthAPI, currentDeps)
 	first    = newVersion(releasetest.First, firstAPI, currentDeps)
 	second   = newVersion(releasetest.Second, secondAPI, currentDeps)
 	third    = newVersion(releasetest.Third, thirdAPI, currentDeps)
@@ -42,7 +43,8 @@ var (
 	fifth    = newVersion(releasetest.Fifth, fifthAPI, currentDeps)
 	sixth    = newVersion(releasetest.Sixth, sixthAPI, currentDeps)
 	seventh  = newVersion(releasetest.Seventh, seventhAPI, currentDeps)
-	releases = []*version{first, second, third, fourth, fifth, sixth, seventh}
+	eighth   = newVersion(releasetest.Eighth, eighthAPI, currentDeps)
+	releases = []*version{first, second, third, fourth, fifth, sixth, seventh, eighth}
 	// previous is the only release with which a cluster may be mixed.
 	previous = releases[len(releases)-1]
 )
@@ -96,7 +98,8 @@ func newVersion(commit string, api api, deps dependencies) *version {
 		return releasetest.NewWorkspace(dir, tree, root)
 	})
 	v.program = sync.OnceValues(func() (string, error) {
-		return v.build("testdata/service", []string{"first", "second", "third", "fourth", "fifth", "sixth", "seventh"}[:api]...)
+		tags := []string{"first", "second", "third", "fourth", "fifth", "sixth", "seventh", "eighth"}
+		return v.build("testdata/service", tags[:api]...)
 	})
 	return v
 }

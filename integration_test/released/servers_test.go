@@ -20,10 +20,11 @@ func TestEmbeddedServersAreUpdatedAndRolledBack(t *testing.T) {
 	natstest.Slow(t)
 	t.Parallel()
 	dir, addrs := t.TempDir(), natstest.Addrs(t, 6)
+	peers := []string{"n1=" + addrs[3], "n2=" + addrs[4], "n3=" + addrs[5]}
 	startNode := func(v *version, i int) *process {
 		id := fmt.Sprint("n", i+1)
 		return start(t, must(t, v.program), spec{
-			ID: id, API: previous.api, Dir: filepath.Join(dir, id), Addr: addrs[i], Route: addrs[3+i], Peers: addrs[3:],
+			ID: id, API: previous.api, Dir: filepath.Join(dir, id), Addr: addrs[i], Route: addrs[3+i], Peers: peers,
 		})
 	}
 	nodes := []*process{startNode(previous, 0), startNode(previous, 1), startNode(previous, 2)}

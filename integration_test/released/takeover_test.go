@@ -12,7 +12,7 @@ import (
 )
 
 // TestKilledNodesAreTakenOver kills all nodes of a release while NATS keeps running, so their records still say that they
-// are alive. Current nodes take over their IDs, their lock and their mail. Until then, only the previous release lets a
+// are alive. Current nodes take over their IDs, their lock and their mail. Until then, only a release with leases lets a
 // current node join.
 func TestKilledNodesAreTakenOver(t *testing.T) {
 	natstest.Scenario(t)
@@ -28,9 +28,9 @@ func TestKilledNodesAreTakenOver(t *testing.T) {
 		a, b := join(from, "a"), join(from, "b")
 		fence := store(t, a, b)
 		switch err := tryJoin(t, url); {
-		case release == previous && err != nil:
-			t.Errorf("Join beside the previous release: %v", err)
-		case release != previous && !strings.Contains(fmt.Sprint(err), "(a, b): upgrade them"):
+		case release.api >= seventhAPI && err != nil:
+			t.Errorf("Join beside a release with leases: %v", err)
+		case release.api < seventhAPI && !strings.Contains(fmt.Sprint(err), "(a, b): upgrade them"):
 			t.Errorf("Join beside an outdated release returns %v", err)
 		}
 		a.kill()
