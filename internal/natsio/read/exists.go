@@ -75,9 +75,16 @@ func ConfirmMissing(ctx context.Context, nc *nats.Conn, stream string, request f
 		asked := time.Now()
 		err := request()
 		if natsio.Code(err) == codeNoLeader {
+			losses := LossDetectorOf(nc)
+			losses.recordWait()
+
 			r := readerOf(nc, stream)
 			r.searchFrozen(ctx, time.Since(asked))
-			if evadeFrozenServer(nc) {
+			mayBeFrozen := evadeFrozenServer(nc)
+
+			// Every caller retries this error at the pace of a failover, so their backoff in an outage is here.
+			natsio.Sleep(ctx, losses.retryDelay(ctx))
+			if mayBeFrozen {
 				return r.nameFrozen(fmt.Errorf("%w (%w)", errNotApplied, err))
 			}
 		}

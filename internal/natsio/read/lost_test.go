@@ -70,3 +70,27 @@ func TestStalledReadsCauseFewPolls(t *testing.T) {
 		}
 	})
 }
+
+// A route that breaks drops a request, although the leader stays in office and the client stays connected.
+func TestDroppedReadIsRepeatedWithoutAnElection(t *testing.T) {
+	t.Parallel()
+	c := natstest.StartCluster(t, 3)
+	nc := natstest.Dial(t, c.URL())
+	js, s := createStream(t, nc, jetstream.StreamConfig{Replicas: 3})
+	fillStream(t, js, s)
+	time.Sleep(5 * startupMargin) // An earlier request would count as lost in the first election.
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	attempts := 0
+	err := repeatIfLost(ctx, nc, readerOf(nc, "S").infoSubject(), func(ctx context.Context) error {
+		attempts++
+		if attempts == 1 {
+			<-ctx.Done()
+		}
+		return ctx.Err()
+	})
+	if err != nil || attempts != 2 {
+		t.Errorf("got the error %v after %d attempts, want nil after 2", err, attempts)
+	}
+}

@@ -47,12 +47,13 @@ type Follower struct {
 }
 
 // OfStream returns the group of a stream.
-func OfStream(info *jetstream.StreamInfo) Group { return newGroup(info.Cluster, info.TimeStamp) }
+func OfStream(info *jetstream.StreamInfo) Group { return OfReport(info.Cluster, info.TimeStamp) }
 
 // OfConsumer returns the group of a consumer.
-func OfConsumer(info *jetstream.ConsumerInfo) Group { return newGroup(info.Cluster, info.TimeStamp) }
+func OfConsumer(info *jetstream.ConsumerInfo) Group { return OfReport(info.Cluster, info.TimeStamp) }
 
-func newGroup(report *jetstream.ClusterInfo, at time.Time) Group {
+// OfReport returns the group that a server has described at the given time, by its own clock.
+func OfReport(report *jetstream.ClusterInfo, at time.Time) Group {
 	if report == nil {
 		return Group{FromLeader: true}
 	}

@@ -31,7 +31,7 @@ func TestQuorumAge(t *testing.T) {
 		"no leader":                {"", peers{{Active: 1}, {Active: 1}, {Current: true}}, none},
 		"a follower's view":        {"a", peers{{Name: "a", Active: 1}, {Active: 1}}, none},
 	} {
-		age, ok := newGroup(&jetstream.ClusterInfo{Leader: c.leader, Replicas: c.peers}, time.Time{}).QuorumAge()
+		age, ok := OfReport(&jetstream.ClusterInfo{Leader: c.leader, Replicas: c.peers}, time.Time{}).QuorumAge()
 		if ok != (c.want != none) || ok && age != c.want {
 			t.Errorf("%s: got %d, %t, want %d", name, age, ok, c.want)
 		}
@@ -55,7 +55,7 @@ func TestIsFrozen(t *testing.T) {
 		"down":                      {jetstream.PeerInfo{Offline: true, Active: time.Minute}, time.Hour, false},
 	} {
 		group := &jetstream.ClusterInfo{LeaderSince: new(now.Add(-c.tenure)), Replicas: []*jetstream.PeerInfo{&c.peer}}
-		if got := newGroup(group, now).Any(Follower.IsFrozen); got != c.want {
+		if got := OfReport(group, now).Any(Follower.IsFrozen); got != c.want {
 			t.Errorf("%s: got %t", name, got)
 		}
 	}
@@ -96,7 +96,7 @@ func TestPredecessorMayBeARivalUntilItAnswers(t *testing.T) {
 		report := &jetstream.ClusterInfo{Leader: "a", LeaderSince: &elected, Replicas: []*jetstream.PeerInfo{
 			{Active: 1, Current: true}, {Active: silence, Lag: 1},
 		}}
-		if _, got := newGroup(report, elected.Add(time.Second)).UnanimityAge(); got != want {
+		if _, got := OfReport(report, elected.Add(time.Second)).UnanimityAge(); got != want {
 			t.Errorf("silent for %v, a second after the election: got %t", silence, got)
 		}
 	}
