@@ -24,6 +24,7 @@ const (
 type outage struct {
 	began    time.Time
 	lastSeen time.Time
+	searched time.Time // see admitSearch
 }
 
 // recordWait notes that a request is waiting for a leader.
