@@ -72,7 +72,7 @@ func (c *timedCluster) stop(which ...int) {
 // A cluster that was created with the stock timers has the same directories as one of an earlier release.
 func TestServersFollowTheTimersOfTheirCluster(t *testing.T) {
 	natstest.Slow(t)
-	for first, want := range map[string]string{"": "1s", "4s": "4s"} {
+	for first, want := range map[string]string{"": "1.5s", "1s": "1s", "3s": "3s", "4s": "4s"} {
 		t.Run(want, func(t *testing.T) {
 			t.Parallel()
 			c := &timedCluster{t: t, cfgs: configs(t, 3)}
@@ -102,7 +102,7 @@ func TestServersFollowTheTimersOfTheirCluster(t *testing.T) {
 }
 
 func TestNewClusterHasFastFailoverUnlessAServerRuns(t *testing.T) {
-	for want, lines := range map[string]int{"1s": 0, "4s": 1} {
+	for want, lines := range map[string]int{"1.5s": 0, "4s": 1} {
 		t.Run(want, func(t *testing.T) {
 			c := &timedCluster{t: t, cfgs: configs(t, 3), isSecond: lines > 0}
 			c.launch("", 0)
@@ -151,16 +151,16 @@ func TestTentativeTimersAreReviewedAfterACrash(t *testing.T) {
 	for _, s := range servers {
 		must(0, s.Close())
 	}
-	must(0, errors.Join(dir.MarkTentativeTimers(true), dir.MarkFastFailover(true)))
+	must(0, errors.Join(dir.MarkTentativeTimers(true), dir.RecordElectionTimeout(time.Second)))
 	c.launch("4s", 1, 2)
 	c.launch("", 0)
 	c.want("restart", "4s", 0)
-	if dir.HasTentativeTimers() || dir.HasFastFailover() {
+	if dir.HasTentativeTimers() || must(dir.ElectionTimeout()) != wire.StockElectionTimeout {
 		t.Error("the directory has kept the guess")
 	}
 }
 
-func TestRemovingALongTimeoutRestoresTheStockTimers(t *testing.T) {
+func TestRemovingTheSettingKeepsTheTimeout(t *testing.T) {
 	natstest.Slow(t)
 	t.Parallel()
 	c := &timedCluster{t: t, cfgs: configs(t, 3)}
@@ -168,7 +168,7 @@ func TestRemovingALongTimeoutRestoresTheStockTimers(t *testing.T) {
 	c.want("configured", "2s", 0, 1, 2)
 	c.stop(0)
 	c.launch("", 0)
-	c.want("no longer configured", "4s", 0)
+	c.want("no longer configured", "2s", 0)
 }
 
 func TestRestrictedUserCanPingTheServers(t *testing.T) {
@@ -177,5 +177,23 @@ func TestRestrictedUserCanPingTheServers(t *testing.T) {
 	nc := natstest.Dial(t, strings.Replace(s.ClientURL(), "//", "//app:open@", 1))
 	if _, err := nc.Request(wire.PingServersSubject, []byte(wire.PingServersRequest), 10*time.Second); err != nil {
 		t.Error(err, nc.LastError())
+	}
+}
+
+func TestChooseAmongPeers(t *testing.T) {
+	const guess = defaultElectionTimeout
+	for _, c := range []struct {
+		own, want time.Duration
+		peers     []time.Duration
+	}{
+		{own: time.Second, want: time.Second},
+		{own: guess, want: guess, peers: []time.Duration{guess, guess}},
+		{own: guess, want: time.Second, peers: []time.Duration{guess, time.Second}},
+		{own: guess, want: 3 * time.Second, peers: []time.Duration{3 * time.Second, time.Second}},
+		{own: time.Second, want: guess, peers: []time.Duration{guess, guess}},
+	} {
+		if got := chooseAmongPeers(c.own, c.peers); got != c.want {
+			t.Errorf("chooseAmongPeers(%v, %v) = %v, want %v", c.own, c.peers, got, c.want)
+		}
 	}
 }

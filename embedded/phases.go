@@ -77,9 +77,9 @@ type facts struct {
 	store integrity.Status
 	round integrity.Round // the latest of phaseConsult
 
-	member           memberFacts
-	hasRestarted     bool
-	needsStockTimers bool // The server has taken an existing cluster for a new one: see election.go.
+	member        memberFacts
+	hasRestarted  bool
+	wantedTimeout time.Duration // If not 0, the peers have another election timeout than the server has guessed: see election.go.
 }
 
 // memberFacts describes the running server. Each duration says for how long its condition has held, or is 0 if it does not.
@@ -240,7 +240,7 @@ func afterRecover(f facts) step {
 
 func afterCatchUp(f facts) step {
 	switch m := f.member; {
-	case f.needsStockTimers:
+	case f.wantedTimeout != 0:
 		return proceedTo(phaseRestart)
 	case !m.hasLeader:
 		return catchUpAgain(f, "the cluster has no leader")

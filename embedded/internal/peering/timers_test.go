@@ -10,7 +10,7 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-func TestSilentPeerLeavesTheTimersUncertain(t *testing.T) {
+func TestSilentPeerDoesNotMeanStockTimers(t *testing.T) {
 	natstest.Scenario(t)
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -18,7 +18,7 @@ func TestSilentPeerLeavesTheTimersUncertain(t *testing.T) {
 	}
 	defer silent.Close()
 	spec := instance.Spec{Options: &server.Options{}, Peers: []string{silent.Addr().String()}}
-	if isStock, isCertain := FindStockTimers(t.Context(), spec, 1); isStock || isCertain {
-		t.Errorf("stock timers: %v, certain: %v", isStock, isCertain)
+	if FindStockTimers(t.Context(), spec) {
+		t.Error("FindStockTimers() = true, want false")
 	}
 }

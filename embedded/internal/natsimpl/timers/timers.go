@@ -95,16 +95,33 @@ func SetElectionTimeout(timeout time.Duration) error {
 }
 
 // Apply sets the timeout for a server that is about to start, unless it is pinned. It has the errors of SetElectionTimeout,
-// but can return to the stock timers even after a start, once no server uses Raft any more.
+// but can return to the stock timers even after a start, as Reapply does.
 func Apply(timeout time.Duration) error {
+	if timeout == wire.StockElectionTimeout {
+		return Reapply(timeout)
+	}
+
 	return natsimpl.Configure(func(started bool) error {
-		switch {
-		case isPinned.Load(), timeout == Current():
+		if isPinned.Load() || timeout == Current() {
 			return nil
-		case timeout == wire.StockElectionTimeout:
-			return replaceTimers(defaultTimers(), isRunning(raftFrame, startFrame, launchFrame))
 		}
 		return replaceTimers(deriveTimers(timeout), started || isRunning(serverFrame))
+	})
+}
+
+// Reapply is like Apply for a server that has stopped in order to change its timeout. It succeeds once no server in the
+// process uses Raft any more.
+func Reapply(timeout time.Duration) error {
+	want := deriveTimers(timeout)
+	if timeout == wire.StockElectionTimeout {
+		want = defaultTimers()
+	}
+
+	return natsimpl.Configure(func(bool) error {
+		if isPinned.Load() || timeout == Current() {
+			return nil
+		}
+		return replaceTimers(want, isRunning(raftFrame, startFrame, launchFrame))
 	})
 }
 
