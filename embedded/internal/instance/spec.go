@@ -26,6 +26,7 @@ type Spec struct {
 	Peers            []string // as configured; empty for a standalone server
 	Servers          int      // the initial size of the cluster
 	OperatorPassword string
+	OldToken         string // is accepted beside Options.Authorization
 
 	Names *resolve.Resolver // resolves Peers; all copies of the Spec share it
 
@@ -68,6 +69,7 @@ func (s Spec) Closed(role string) Spec {
 	o := s.Options
 	o.Metadata[wire.MetadataGrowthRole] = role
 	o.Host, o.Port, o.Cluster.NoAdvertise = "127.0.0.1", server.RANDOM_PORT, true
+	s.OldToken = ""
 	o.Authorization, o.Users, o.Nkeys, o.TLSConfig = rand.Text(), nil, nil, nil
 	o.HTTPHost, o.HTTPPort = "", 0 // A probe must not find the server healthy yet.
 	o.MaxPayload = min(max(o.MaxPayload, server.MAX_PAYLOAD_SIZE)+headerAllowance, server.MAX_PENDING_SIZE)

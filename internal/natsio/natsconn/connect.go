@@ -60,11 +60,17 @@ const (
 // If no server answers in time, the error wraps nats.ErrNoServers and the context's error. Other errors come from
 // nats.go.
 func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn, error) {
-	return ConnectWith(ctx, new(resolve.Resolver), urls, opts...)
+	return ConnectWith(ctx, Extras{}, urls, opts...)
 }
 
-// ConnectWith is like [Connect] for a caller that has already looked up the servers.
-func ConnectWith(ctx context.Context, names *resolve.Resolver, urls string, opts ...nats.Option) (*nats.Conn, error) {
+// Extras holds the optional settings that nats.Options cannot express.
+type Extras struct {
+	Names    *resolve.Resolver // for a caller that has already looked up the servers
+	OldToken string            // is tried if a server refuses the token in the options
+}
+
+// ConnectWith is like [Connect], with further settings.
+func ConnectWith(ctx context.Context, extras Extras, urls string, opts ...nats.Option) (*nats.Conn, error) {
 	servers, public, err := parseURLs(urls)
 	if err != nil {
 		return nil, err
@@ -104,17 +110,25 @@ func ConnectWith(ctx context.Context, names *resolve.Resolver, urls string, opts
 	}
 
 	last := errors.New("no answer")
-	d := installDialer(ctx, &o, names)
+	tokens := installTokens(&o, extras.OldToken)
+	d := installDialer(ctx, &o, cmp.Or(extras.Names, new(resolve.Resolver)))
+	d.tokens = tokens
 	d.refreshNames()
 	for begin, round := time.Now(), 1; ; round++ {
 		nc, err := connectOnce(ctx, o)
-		switch {
-		case err == nil:
+		if err == nil {
 			d.recordLogin()
 			d.mover.recordAdvertised(nc)
 			return nc, nil
+		}
+
+		isRefused := strings.Contains(strings.ToLower(err.Error()), "authorization")
+		hasOtherToken := tokens.recordFailure(isRefused)
+		switch {
 		case ctx.Err() != nil:
-		case strings.Contains(strings.ToLower(err.Error()), "authorization"):
+		case isRefused && hasOtherToken:
+			last = err
+		case isRefused:
 			advice := "check the login in the URL or in the options"
 			if problem := cmp.Or(setting.CheckSecret(o.Token), setting.CheckSecret(o.Password), setting.CheckSecret(o.User)); problem != nil {
 				advice = "the login in the options " + problem.Error()

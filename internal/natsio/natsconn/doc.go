@@ -5,6 +5,7 @@
 //   - backoff.go computes timeouts and delays that grow while attempts fail, and dialer.go applies them to nats.go.
 //   - pool.go chooses the server and the address of each attempt.
 //   - quorum.go decides when to leave a server that has no quorum, and move.go finds another one.
+//   - tokens.go tries two tokens during a rotation.
 //   - url.go validates URLs and hides their credentials.
 //   - capacity.go checks that the server accepts enough subscriptions, and hub.go multiplexes subjects over few of
 //     them.
