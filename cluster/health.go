@@ -10,6 +10,9 @@ import (
 // checkTimeout bounds the round trips to NATS of one health check.
 const checkTimeout = 5 * time.Second
 
+// quorumPatience outlasts an election, so that neither a failover nor a rolling restart fails /ready?quorum.
+const quorumPatience = 15 * time.Second
+
 // Health returns an HTTP handler that serves liveness, readiness and deep health checks. It is usable before
 // [Node.Join]. Mount it under any path with [http.StripPrefix].
 //
@@ -19,6 +22,10 @@ const checkTimeout = 5 * time.Second
 //
 // Use /live and /ready as Kubernetes probes. Do not use /check as a probe: a NATS outage would take every node out of
 // service.
+//
+// /ready?quorum also fails once a clustered NATS server in this process has had no quorum for 15 s. Use it as the
+// readiness probe of a program that embeds its servers, so that a server that is cut off gets no requests. A lost quorum
+// then takes all servers out of service. For a client or a standalone server, it is the same as /ready.
 //
 // The response body is JSON:
 //
@@ -41,8 +48,12 @@ func (n *Node) Health() http.Handler {
 		st := n.Status()
 		n.writeHealth(w, st, st.Live, st.Reason, nil)
 	})
-	mux.HandleFunc("GET /ready", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET /ready", func(w http.ResponseWriter, r *http.Request) {
 		st := n.Status()
+		if st.Ready && r.URL.Query().Has("quorum") && isCutOff(st, n.runsVoter(), time.Now()) {
+			n.writeHealth(w, st, false, "the NATS server in this process has no quorum", nil)
+			return
+		}
 		n.writeHealth(w, st, st.Ready, st.Reason, nil)
 	})
 	mux.HandleFunc("GET /check", func(w http.ResponseWriter, r *http.Request) {
@@ -63,6 +74,17 @@ func (n *Node) Health() http.Handler {
 		n.writeHealth(w, n.Status(), reason == "", reason, parts)
 	})
 	return mux
+}
+
+// runsVoter reports whether the node is connected to a clustered server in its own process.
+func (n *Node) runsVoter() bool {
+	return n.nc.Opts.InProcessServer != nil && n.nc.ConnectedClusterName() != ""
+}
+
+// isCutOff reports whether a voter has lacked a quorum for too long. A stale view reveals that, because a quorum must
+// confirm each read of the members.
+func isCutOff(st Status, isVoter bool, now time.Time) bool {
+	return isVoter && st.Stale && now.Sub(st.StaleSince) >= quorumPatience
 }
 
 // healthResponse is the JSON body of every health endpoint.
