@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/capacity"
@@ -141,11 +142,24 @@ func hintAtOldDeadLetters(s *State) []Check {
 	}}
 }
 
-// exitProofFix mentions the backup because an existing cluster would find no streams in a new account.
-const exitProofFix = `# Connect the nodes to NATS directly, as users of a named account that may publish to ` + wire.ConnectionsSubject + `.
+// accountFix mentions the backup because an existing cluster would find no streams in a new account.
+const accountFix = `# Connect the nodes as users of a named account that may publish to ` + wire.ConnectionsSubject + `.
 # Streams belong to an account, so move an existing cluster with catga backup and catga restore. In nats.conf:
-#   accounts { app { jetstream: enabled, users: [{user: app, password: $APP_PASSWORD}] } }
-# Servers that are embedded in the nodes need CATGA_ADDR=:4222 instead. Otherwise, you can shorten Config.Lease.`
+#   accounts { app { jetstream: enabled, users: [{user: app, password: $APP_PASSWORD}] } }`
+
+// adviseOnExitProof returns the fix for the reason that a node has given. Nodes of all releases report it as text.
+func adviseOnExitProof(reason string) string {
+	fix := "# Let the nodes reach the client ports of the servers over TCP, without NAT, a proxy or a custom dialer."
+	switch {
+	case strings.Contains(reason, "knows no peer"):
+		fix = "# Set CATGA_ADDR=:4222 on all servers, and check that they are running."
+	case strings.Contains(reason, "max_connections"):
+		fix = "# Raise max_connections of the servers or the account."
+	case strings.Contains(reason, "NATS user"), strings.Contains(reason, "permissions"):
+		fix = accountFix
+	}
+	return fix + "\n# Otherwise, you can shorten Config.Lease."
+}
 
 // hintAtExitProof names the nodes whose locks and tasks wait for their leases even after a crash.
 func hintAtExitProof(s *State) []Check {
@@ -158,6 +172,6 @@ func hintAtExitProof(s *State) []Check {
 		Name: "Proof of exit", Level: "ok",
 		Found: "NATS cannot prove an exit of " + joinWithAnd(truncateList(ids, maxNamedNodes, "more")) + ": " + reasons[ids[0]] + ".",
 		Why:   "After a crash, locks, leaders, tasks and keys fail over only when the lease is over, by default after 12 s.",
-		Fix:   exitProofFix,
+		Fix:   adviseOnExitProof(reasons[ids[0]]),
 	}}
 }

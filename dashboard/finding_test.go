@@ -73,7 +73,7 @@ func TestFindings(t *testing.T) {
 		}, "kind_behind: k is behind. Backlog of 2 messages; the oldest has waited for 60 s. It is paused on 1 of 2 nodes. All 16 handler slots on 1 node are busy"},
 		"dead letters": {
 			func(s *State) { k := kind; k.Dead, k.DeadNew, k.DeadLast = 5, 2, now; s.Kinds["k"] = k },
-			"dead_new: 2 new dead letters. Failed permanently: 2 of k.",
+			"dead_new: 2 new dead letters. Could not be delivered or handled: 2 of k.",
 		},
 	} {
 		s := &State{Time: now, SeenBy: "n1", Nodes: map[string]Node{"n1": node}, Kinds: map[string]Kind{"k": kind}}
