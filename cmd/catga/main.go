@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/cmd/catga/internal/demo"
+	"github.com/catga/catga-go/internal/setting"
 )
 
 // Exit codes. Scripts and monitors depend on them.
@@ -114,6 +115,7 @@ unreachable or has no quorum, or the cluster does not exist.`,
   catga work -o json                 # print JSON for scripts
   source <(catga completion bash)    # enable completion of kinds, nodes and groups`,
 		SilenceUsage: true, SilenceErrors: true, Version: buildVersion(),
+		PersistentPreRunE: func(*cobra.Command, []string) error { return setting.CheckVariableNames() },
 	}
 	t := &target{}
 	t.addFlags(root)

@@ -65,6 +65,7 @@ Every flag can also be set with an environment variable, which keeps secrets out
 	f.String("dir", setting.DefaultServerDir, `data directory; --dir="" keeps all data in memory`)
 	f.String("name", "", "server name (default: random, saved in --dir)")
 	f.String("token", "", "token that clients must present: nats://TOKEN@host:port")
+	f.String("old-token", "", "the previous token, which clients may also present during a rotation")
 	f.String("encryption-key", "",
 		"encrypt --dir with this key; without it, the data is unrecoverable")
 	f.String("old-encryption-key", "", "the previous key, for the first start after a key rotation")
@@ -74,7 +75,7 @@ Every flag can also be set with an environment variable, which keeps secrets out
 	f.String("max-store", "", "disk limit: an `int` in bytes, or a size such as 10GB (default: 75% of the free space)")
 	f.String("accept-loss", "", "start without damaged data, once: the `code` from the error of the previous start")
 	f.String("restore-from", "", "backup, or directory of backups, to restore if the cluster has no data; it can stay set")
-	f.StringSlice("peers", nil, "name=host:port or host:port of all three or five servers, or one DNS name for all")
+	f.Var(new(peerList), "peers", "name=host:port or host:port of all three or five servers, or one DNS name for all")
 	f.Int("servers", 0, "number of servers behind the one DNS name in --peers (default 3)")
 	f.String("peer-addr", setting.DefaultPeerAddr, "host:port for connections from the other servers; a named entry in --peers replaces the default")
 	f.String("secret", "", "shared secret with which the servers authenticate each other")
@@ -85,6 +86,17 @@ Every flag can also be set with an environment variable, which keeps secrets out
 	f.BoolVar(&verbose, "verbose", false, "also log informational messages")
 	f.VisitAll(func(f *pflag.Flag) { f.Usage += " ($" + envName(f.Name) + ")" })
 	return c
+}
+
+// peerList is a repeatable flag. Unlike a StringSlice, it does not discard everything after the first line.
+type peerList []string
+
+func (l *peerList) String() string { return strings.Join(*l, ",") }
+func (*peerList) Type() string     { return "stringSlice" }
+
+func (l *peerList) Set(value string) error {
+	*l = append(*l, value)
+	return nil
 }
 
 // newServerLogger returns a logger for warnings. If verbose, it also shows the notices of nats-server, as INFO.
@@ -131,11 +143,7 @@ func readServerConfig(c *cobra.Command, cluster string) (embedded.Config, error)
 		if !f.Changed || f.Name == "verbose" || f.Name == "help" {
 			return
 		}
-		value := f.Value.String()
-		if list, ok := f.Value.(pflag.SliceValue); ok {
-			value = strings.Join(list.GetSlice(), ",")
-		}
-		overrides = append(overrides, envName(f.Name)+"="+value)
+		overrides = append(overrides, envName(f.Name)+"="+f.Value.String())
 		flagNames = append(flagNames, envName(f.Name), "--"+f.Name)
 	})
 	cfg, err := embedded.ConfigFromEnv(overrides...)
