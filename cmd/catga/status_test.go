@@ -5,6 +5,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/catga/catga-go/dashboard"
 )
@@ -60,6 +61,7 @@ func TestTroubleIsFound(t *testing.T) {
 
 	s.conns["orders-2"].Close()
 	s.eventually(t, `! orders-2 crashed .* ago\n`, "status")
+	s.want(t, 0, `! orders-2 crashed`, "status", "--critical")
 	s.want(t, 1, `\n    catga nodes orders-2 --server `, "doctor")
 	s.want(t, 0, `orders-2  crashed .* ago`, "nodes")
 	s.want(t, 0, `^orders-2  crashed  .* ago`, "nodes", "orders-2")
@@ -113,5 +115,19 @@ func TestRefused(t *testing.T) {
 	s.want(t, 3, `there is no cluster other`, "status", "--cluster", "other")
 	if r := catga(t.Context(), "", "status", "--server", "nats://127.0.0.1:1"); r.code != 3 || !strings.Contains(r.err, "--server") {
 		t.Errorf("without a server: %+v", r)
+	}
+}
+
+func TestOnlyWhatPagesIsCritical(t *testing.T) {
+	now := time.Now()
+	for f, want := range map[dashboard.Finding]bool{
+		{Code: "dead_new", Level: "warn", Since: now.Add(-time.Hour)}:     false,
+		{Code: "kind_stuck", Level: "bad", Since: now}:                    true,
+		{Code: "server_down", Level: "bad", Since: now.Add(-time.Minute)}: false,
+		{Code: "server_down", Level: "bad", Since: now.Add(-time.Hour)}:   true,
+	} {
+		if got := isCritical(f, now); got != want {
+			t.Errorf("isCritical(%s for %v) = %v, want %v", f.Code, now.Sub(f.Since), got, want)
+		}
 	}
 }
