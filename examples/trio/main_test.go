@@ -6,6 +6,7 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -31,12 +32,14 @@ type fleet struct {
 	addrs    []string
 	copies   map[int]*natstest.Child
 	leader   atomic.Int64 // the copy that has last said so
+	terms    atomic.Int64
 	observer *cluster.Node
+	wrapper  []string // a command that runs each copy
 }
 
-func startFleet(t *testing.T) *fleet {
+func startFleet(t *testing.T, wrapper ...string) *fleet {
 	natstest.Scenario(t)
-	f := &fleet{t: t, root: t.TempDir(), addrs: natstest.Addrs(t, 10), copies: map[int]*natstest.Child{}}
+	f := &fleet{t: t, root: t.TempDir(), addrs: natstest.Addrs(t, 10), copies: map[int]*natstest.Child{}, wrapper: wrapper}
 	for i, addr := range natstest.Addrs(t, 3) {
 		f.peers = append(f.peers, fmt.Sprintf("n%d=%s", i+1, addr))
 	}
@@ -64,9 +67,16 @@ func (f *fleet) start(first, last int) {
 		cmd := natstest.Command(f.t.Context())
 		cmd.Env = append(cmd.Env, "CATGA_PEERS="+strings.Join(f.peers, ","), fmt.Sprint("CATGA_NAME=n", n),
 			"CATGA_DIR="+filepath.Join(f.root, fmt.Sprint(n)), "CATGA_ADDR="+f.addrs[n-1])
+		if len(f.wrapper) > 0 {
+			cmd.Args = slices.Concat(f.wrapper, []string{cmd.Path}, cmd.Args[1:])
+			cmd.Path = f.wrapper[0]
+		}
+
 		f.copies[n] = natstest.SpawnFunc(f.t, cmd, func(line string) {
-			if f.t.Log(n, line); strings.HasSuffix(line, "is the leader") {
+			f.t.Log(n, line)
+			if strings.HasSuffix(line, "is the leader") {
 				f.leader.Store(int64(n))
+				f.terms.Add(1)
 			}
 		})
 	}
