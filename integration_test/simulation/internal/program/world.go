@@ -134,8 +134,11 @@ func (g *generator) chooseServers() {
 	}
 	if g.on[useEmbedded] {
 		p.Embedded = true
-		if p.Seed%4 != 0 { // Otherwise the cluster is from an earlier release.
+		switch p.Seed % 4 { // Clusters keep the default of the release that has created them.
+		case 1, 2:
 			p.ElectionTimeout = Second
+		case 3:
+			p.ElectionTimeout = 3 * Second / 2
 		}
 		p.Disk = true
 		// A member can crash at any time, and NATS may lose data if a second server fails during a replacement.
