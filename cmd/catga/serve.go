@@ -33,7 +33,7 @@ With --restore-from, servers that have no data restore the newest backup at that
 Existing data is never replaced.
 
 When a server crashes, writes to the streams that it led stall for one to two times --election-timeout. A new cluster
-has 1s, and one from an earlier release keeps 4s. A server that pauses for longer than the timeout causes an election.
+has 1.5s, and an existing one keeps its timeout. A server that pauses for longer than the timeout causes an election.
 
 If other machines can reach the server, set --token and --secret. Both are sent in plain text, because this command
 has no TLS. For TLS or per-user permissions, run nats-server or use package embedded in your own program.
@@ -82,7 +82,7 @@ Every flag can also be set with an environment variable, which keeps secrets out
 	f.String("operator-password", "", `password of the user "operator", who alone may then remove servers`)
 	f.Bool("grow", false, "bring the data of a standalone server into the cluster; set it on all servers")
 	f.DurationVar(&electionTimeout, "election-timeout", 0,
-		"replace a silent leader after 1 to 2 times this, from 500ms to 4s (default: 1s for a new cluster)")
+		"replace a silent leader after 1 to 2 times this, from 500ms to 4s (default: 1.5s for a new cluster)")
 	f.BoolVar(&verbose, "verbose", false, "also log informational messages")
 	f.VisitAll(func(f *pflag.Flag) { f.Usage += " ($" + envName(f.Name) + ")" })
 	return c
