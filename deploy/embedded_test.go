@@ -30,6 +30,9 @@ func TestComposeWithEmbeddedServers(t *testing.T) {
 	var replicas []replica
 	for _, name := range []string{"orders-0", "orders-1", "orders-2", "extra.a", "extra.b", "extra.c"} {
 		service, _, _ := strings.Cut(name, ".")
+		if shop.Services[service].HealthCheck == nil {
+			t.Errorf("%s has no health check, so an update would not wait for it", service)
+		}
 		replicas = append(replicas, replica{name, shop.Services[service]})
 	}
 	scaleOutAndIn(t, *shop.Services["extra"].Build.Args["PROGRAM"], replicas, []string{":8080/health/ready"})
@@ -71,6 +74,7 @@ func TestStatefulSetWithEmbeddedServers(t *testing.T) {
 }
 
 // scaleOutAndIn starts all replicas together, each on a loopback address of its own, and then stops all but two of the servers.
+// Finally, it takes the quorum away.
 func scaleOutAndIn(t *testing.T, program string, replicas []replica, probes []string) {
 	subnet := fmt.Sprintf("127.%d.%d.", 1+rand.N(250), rand.N(250))
 	ipOf := func(n int) string { return fmt.Sprint(subnet, n+1) }
@@ -92,6 +96,7 @@ func scaleOutAndIn(t *testing.T, program string, replicas []replica, probes []st
 		for _, probe := range probes {
 			awaitStatus(t, http.StatusOK, "GET", ipOf(n)+probe, "")
 		}
+		expectHealth(t, built, replicas[n], ipOf(n), true)
 		stored, err := os.ReadDir(filepath.Join(cmd.SysProcAttr.Chroot, "data"))
 		if isServer := n < 3; err != nil || isServer != (len(stored) > 0) {
 			t.Errorf("%s has stored %v, %v", replicas[n].hostname, stored, err)
@@ -102,4 +107,23 @@ func scaleOutAndIn(t *testing.T, program string, replicas []replica, probes []st
 		terminate(t, cmd)
 	}
 	placeOrder(t, ipOf(0))
+
+	terminate(t, running[1])
+	awaitStatus(t, http.StatusServiceUnavailable, "GET", ipOf(0)+":8080/health/ready?quorum", "")
+	awaitStatus(t, http.StatusOK, "GET", ipOf(0)+":8080/health/ready", "")
+	expectHealth(t, built, replicas[0], ipOf(0), false)
+}
+
+// expectHealth runs the health check of a replica, if it has one.
+func expectHealth(t *testing.T, root string, r replica, ip string, want bool) {
+	t.Helper()
+	if r.service.HealthCheck == nil {
+		return
+	}
+
+	args := strings.Fields(strings.ReplaceAll(strings.Join(r.service.HealthCheck.Test[1:], " "), "127.0.0.1", ip))
+	out, err := exec.CommandContext(t.Context(), root+"/usr/local/bin/"+args[0], args[1:]...).CombinedOutput()
+	if got := err == nil; got != want {
+		t.Errorf("%s is healthy: %v, want %v: %s", r.hostname, got, want, out)
+	}
 }

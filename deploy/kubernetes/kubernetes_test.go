@@ -24,6 +24,10 @@ type pods struct {
 	template  corev1.PodTemplateSpec
 	selectors []map[string]string
 	services  []corev1.Service
+
+	set        appsv1.StatefulSetSpec
+	deployment appsv1.DeploymentSpec
+	budget     policyv1.PodDisruptionBudgetSpec
 }
 
 // read decodes the objects of a file into the types of Kubernetes, which know each field.
@@ -48,6 +52,7 @@ func read(t *testing.T, file string) (p pods) {
 		case "apps/v1 StatefulSet":
 			var set appsv1.StatefulSet
 			decode(&set)
+			p.set = set.Spec
 			p.template, p.selectors = set.Spec.Template, append(p.selectors, set.Spec.Selector.MatchLabels)
 			if set.Spec.VolumeClaimTemplates[0].Name != set.Spec.Template.Spec.Containers[0].VolumeMounts[0].Name {
 				t.Errorf("%s: the volume is not mounted", file)
@@ -55,6 +60,7 @@ func read(t *testing.T, file string) (p pods) {
 		case "apps/v1 Deployment":
 			var d appsv1.Deployment
 			decode(&d)
+			p.deployment = d.Spec
 			p.template, p.selectors = d.Spec.Template, append(p.selectors, d.Spec.Selector.MatchLabels)
 		case "v1 Service":
 			var s corev1.Service
@@ -63,6 +69,7 @@ func read(t *testing.T, file string) (p pods) {
 		case "policy/v1 PodDisruptionBudget":
 			var b policyv1.PodDisruptionBudget
 			decode(&b)
+			p.budget = b.Spec
 			p.selectors = append(p.selectors, b.Spec.Selector.MatchLabels)
 		default:
 			t.Errorf("%s: %s is not checked", file, kind)
@@ -73,7 +80,7 @@ func read(t *testing.T, file string) (p pods) {
 
 func TestFiles(t *testing.T) {
 	files, err := filepath.Glob("*.yaml")
-	if err != nil || len(files) != 3 {
+	if err != nil || len(files) != 4 {
 		t.Fatalf("files %v, %v", files, err)
 	}
 	for _, file := range files {

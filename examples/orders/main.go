@@ -43,6 +43,10 @@ func main() {
 }
 
 func run(ctx context.Context) error {
+	if len(os.Args) == 3 && os.Args[1] == "probe" {
+		return probe(ctx, os.Args[2])
+	}
+
 	cfg, err := embedded.ConfigFromEnv()
 	if err != nil {
 		return err
