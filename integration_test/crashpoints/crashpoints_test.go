@@ -63,7 +63,7 @@ func (s state) interrupted() step { return steps[min(s.acknowledged, len(steps)-
 
 // describe names the kind of a crash point, and is the same in every run.
 func (s state) describe() string {
-	file := regexp.MustCompile(`\d+`).ReplaceAllString(path.Base(s.after.paths[0]), "N")
+	file := regexp.MustCompile(`^[SC]-R.*|\d+`).ReplaceAllString(path.Base(s.after.paths[0]), "N")
 	return s.interrupted().name + ":" + s.after.verb + ":" + file
 }
 
