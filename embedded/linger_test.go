@@ -7,8 +7,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
+
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 type slowWork struct{}
@@ -40,10 +43,27 @@ func beginSlowLeave(t *testing.T, s *Server) (finish func() error) {
 	}
 }
 
+// disconnectStopWatcher does what nats-server does when its process has been starved for half a minute.
+func disconnectStopWatcher(t *testing.T, s *Server) {
+	t.Helper()
+	list := func() []*server.ConnInfo {
+		return must(s.inst.NATS.Connz(&server.ConnzOptions{Account: server.DEFAULT_SYSTEM_ACCOUNT, FilterSubject: wire.ServerStopping})).Conns
+	}
+	dropped := list()[0].Cid
+	must(0, s.inst.NATS.DisconnectClientByID(dropped))
+	natstest.Eventually(t, "the server watches its peers again", func() bool {
+		conns := list()
+		return len(conns) > 0 && conns[0].Cid != dropped
+	})
+}
+
 func TestStoppingServersKeepTheQuorumForALeavingNode(t *testing.T) {
 	t.Parallel()
 	servers := startAll(t, configs(t, 3))
 	finish := beginSlowLeave(t, servers[0])
+	for _, s := range servers[1:] {
+		disconnectStopWatcher(t, s)
+	}
 
 	closed := make(chan error, 2)
 	for _, s := range servers[1:] {

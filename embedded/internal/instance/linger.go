@@ -39,7 +39,7 @@ type stopWatcher struct {
 
 // WatchStops lets a clustered server linger when it stops. Call it at most once.
 func (i *Instance) WatchStops(ctx context.Context) error {
-	sys, err := i.ConnectSystem(ctx)
+	sys, err := i.dialSystem(ctx)
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (i *Instance) linger() {
 		return
 	}
 	defer i.stops.sys.Close()
-	_ = i.stops.sys.Publish(wire.ServerStopping, []byte(i.NATS.ID())) // It fails only if the server has stopped.
+	_ = i.stops.sys.Publish(wire.ServerStopping, []byte(i.NATS.ID())) // Otherwise the peers count this server until it is gone.
 	if !i.isServing.Load() {
 		return
 	}
