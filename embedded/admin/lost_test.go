@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -46,6 +47,16 @@ func TestLostQuorumKeepsData(t *testing.T) {
 				recoverQuorum(t, c.replacements, c.removed)
 			})
 		}
+	}
+
+	if runtime.GOOS == "windows" { // It cannot pause a process.
+		return
+	}
+	for range *clusters {
+		t.Run("paused survivor", func(t *testing.T) {
+			t.Parallel()
+			recoverWithPausedSurvivor(t)
+		})
 	}
 }
 

@@ -18,7 +18,10 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-func TestMain(m *testing.M) { natstest.Main(m) }
+func TestMain(m *testing.M) {
+	natstest.AsRole(pausableServer.serve)
+	natstest.Main(m)
+}
 
 func within(t testing.TB, d time.Duration) context.Context {
 	t.Helper()
