@@ -13,6 +13,15 @@ import (
 // joinOverTCP returns a member that has opened its lifeline, or has given up on it.
 func joinOverTCP(t *testing.T, url, id string) *Registry {
 	t.Helper()
+	r := connectAndJoin(t, url, id)
+	natstest.Eventually(t, "the member has tried to open a lifeline", func() bool {
+		return r.prober.lifeline.Load() != nil || r.noExitProof.Load() != nil
+	})
+	return r
+}
+
+func connectAndJoin(t *testing.T, url, id string) *Registry {
+	t.Helper()
 	nc, err := natsconn.Connect(t.Context(), url)
 	if err != nil {
 		t.Fatal(err)
@@ -26,10 +35,22 @@ func joinOverTCP(t *testing.T, url, id string) *Registry {
 	if err := r.Join(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	natstest.Eventually(t, "the member has tried to open a lifeline", func() bool {
-		return r.prober.lifeline.Load() != nil || r.noExitProof.Load() != nil
-	})
 	return r
+}
+
+func TestHeartbeatNamesTheLifelineWhenJoinReturns(t *testing.T) {
+	t.Parallel()
+	server := natstest.Start(t, natstest.Account())
+	for n := range 20 {
+		r := connectAndJoin(t, server.URL(), fmt.Sprint("n", n))
+		h, err := r.store.LastBeat(t.Context(), r.cfg.Node)
+		if err != nil || h.Lifeline == nil {
+			t.Errorf("LastBeat() after Join = %+v, %v, want a lifeline", h, err)
+		}
+		if err := r.Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
 }
 
 func TestLifelinesLockNoMemberOut(t *testing.T) {

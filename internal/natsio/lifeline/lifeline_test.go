@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -244,5 +245,29 @@ func TestLifelineReceivesNoAnnouncements(t *testing.T) {
 	// The first announcement follows the login, and names the account.
 	if main, own := nc.RemoteAccount(), line.primary.RemoteAccount(); main == "" || own != "" {
 		t.Errorf("the server has announced %q to the main connection, and %q to the lifeline", main, own)
+	}
+}
+
+func TestLifelineIsImminentOnlyWhileItCanSucceed(t *testing.T) {
+	t.Parallel()
+	direct := natstest.Start(t, natstest.Account()).URL()
+	for name, c := range map[string]struct {
+		url  string
+		want []bool
+	}{
+		"direct":      {direct, []bool{true}},
+		"no account":  {natstest.Start(t).URL(), nil},
+		"two proxies": {natstest.NewProxy(t, direct).URL() + "," + natstest.NewProxy(t, direct).URL(), []bool{true, false}},
+	} {
+		var got []bool
+		line, err := OpenObserved(t.Context(), natstest.Dial(t, c.url), func(isImminent bool) { got = append(got, isImminent) })
+		if err == nil {
+			line.Abort()
+		}
+
+		got = slices.Compact(got)
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: observed %v, want %v", name, got, c.want)
+		}
 	}
 }
