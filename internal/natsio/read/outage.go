@@ -1,9 +1,6 @@
 package read
 
-import (
-	"context"
-	"time"
-)
+import "time"
 
 // A failover is over within a few election timeouts, and frequent polls find its new leader early. If no leader at all answers
 // for longer, NATS has no quorum or is overloaded. The same polls from every node would then take the CPU time that the
@@ -51,11 +48,3 @@ func (o *outage) backoff(now time.Time, electionTimeout time.Duration) time.Dura
 	overdue := now.Sub(o.began) - failoverElections*electionTimeout
 	return min(max(overdue, 0), maxPollBackoff)
 }
-
-type urgencyKey struct{}
-
-// Urgently returns a context whose requests keep the pace of a failover in an outage, and do not queue behind those of other
-// callers. It is for the few requests whose delay ends a term or holds up a successor.
-func Urgently(ctx context.Context) context.Context { return context.WithValue(ctx, urgencyKey{}, true) }
-
-func isUrgent(ctx context.Context) bool { return ctx.Value(urgencyKey{}) != nil }

@@ -1,0 +1,11 @@
+package read
+
+import "context"
+
+type urgencyKey struct{}
+
+// Urgently returns a context whose requests keep the pace of a failover in an outage, and do not queue behind those of other
+// callers. It is for the few requests whose delay ends a term or holds up a successor.
+func Urgently(ctx context.Context) context.Context { return context.WithValue(ctx, urgencyKey{}, true) }
+
+func isUrgent(ctx context.Context) bool { return ctx.Value(urgencyKey{}) != nil }
