@@ -1,6 +1,7 @@
 package read
 
 import (
+	"strings"
 	"testing"
 	"time"
 )
@@ -22,6 +23,15 @@ func TestFrozenServerIsBlamedForAWhile(t *testing.T) {
 	} {
 		if retry, leave := s.blame(c.own, seen.Add(c.after)); retry != c.retry || leave != c.leave {
 			t.Errorf("%+v: got %t and %t", c, retry, leave)
+		}
+	}
+}
+
+func TestStorageIsBlamedOnlyOnARunningServer(t *testing.T) {
+	for _, isRunning := range []bool{false, true} {
+		err := &FrozenError{Servers: []string{"a"}, Err: ErrNoQuorum, isRunning: isRunning}
+		if got := strings.Contains(err.Error(), "storage limit"); got != isRunning {
+			t.Errorf("%q mentions the storage limit: %v, want %v", err, got, isRunning)
 		}
 	}
 }
