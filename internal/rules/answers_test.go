@@ -27,6 +27,7 @@ var unconfirmedUsers = map[string]string{
 	"keys.batchReader.readAhead":          "a message that it misses is read again",
 	"keys.dispatcher.isHalfFull":          "it only sets a pace",
 	"msgstore.Store.reserveLaterShare":    "it estimates free space and the server's clock for a write, which needs a quorum",
+	"natsconn.checkQuorum":                "it examines the Raft group itself",
 	"pace.probeLoad":                      "it only sets a pace",
 	"peering.listStreamNames":             "it names streams that have no running server, which therefore cannot be confirmed",
 	"provision.ReadReplication":           "it reads configurations for a warning",

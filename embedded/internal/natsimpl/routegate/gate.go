@@ -30,11 +30,11 @@ const holdTimeout = time.Second
 
 // Config describes the routes of a server.
 type Config struct {
-	Identity     Identity    // at the start
-	User, Secret string      // Without a Secret, any credentials are accepted.
-	TLS          *tls.Config // nil for plaintext
-	Peers        []string    // the addresses of the routes, with the hosts for which their certificates are valid
-	Names        *resolve.Resolver
+	Identity     Identity          // at the start
+	User, Secret string            // Without a Secret, any credentials are accepted.
+	TLS          *tls.Config       // nil for plaintext
+	Peers        []string          // the addresses of the routes, with the hosts for which their certificates are valid
+	Names        *resolve.Resolver // resolves the hosts of the peers
 	// OnRefusal is called with the reason whenever this server or another one refuses a greeting.
 	OnRefusal func(addr, reason string)
 	// OnUnchecked is called when a server is admitted although neither side has judged the identity of the other.
