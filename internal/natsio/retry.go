@@ -81,8 +81,10 @@ func retryWithTimeouts(ctx context.Context, growth time.Duration, r WriteWatcher
 		}
 		if aborted { // The caller has canceled nothing, so it must not see context.Canceled.
 			err = fmt.Errorf("%w on %s (%w)", ErrNoAnswer, subject, context.DeadlineExceeded)
-		} else if err == nil || permanent || !Backoff(ctx, RetryDelay) {
+		} else if err == nil || permanent {
 			return err
+		} else if !Backoff(ctx, RetryDelay) {
+			return AddContextError(ctx, err)
 		}
 		if _, ok := ctx.Deadline(); !ok && time.Now().After(end) {
 			return err

@@ -43,8 +43,9 @@ func (g *Groups) FenceOff(ctx context.Context, e groupstate.Edited) error {
 			return nil
 		}
 		if !natsio.Backoff(ctx, retryDelay) {
-			return fmt.Errorf("%w: nodes that did not answer can start the removed events until they reach NATS again: %.1000s",
+			err := fmt.Errorf("%w: nodes that did not answer can start the removed events until they reach NATS again: %.1000s",
 				outcome.ErrUnconfirmed, strings.Join(open, ", "))
+			return natsio.AddContextError(ctx, err)
 		}
 	}
 }
