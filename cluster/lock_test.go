@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -12,7 +13,9 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // holdLock acquires a lock, keeps it until its term ends, and then delivers the result of Lock.
@@ -88,6 +91,39 @@ func TestLocksOfADeadNodeDisappear(t *testing.T) {
 		time.Sleep(15 * time.Second) // A new node first waits for everyone's heartbeat.
 		if got := listLockNames(t, web); !slices.Equal(got, []string{"kept"}) {
 			t.Errorf("still held: %q", got)
+		}
+
+		bucket := wire.Cluster(web.Cluster()).Bucket(wire.Locks)
+		stored, _, err := read.Count(t.Context(), web.Conn(), bucket.Stream(), read.Query{Seq: 1, NextBySubj: bucket.KeySubject("*.>")})
+		if err != nil || stored != 1 {
+			t.Errorf("the bucket has %d locks (%v), want 1", stored, err)
+		}
+	})
+}
+
+func TestDeadNodeIsNoHolderBeforeThePurge(t *testing.T) {
+	clustertest.FakeTime(t, func(t *testing.T) {
+		c := clustertest.New(t)
+		web := c.Node("web", nil)
+		holdLock(t, c.Node("gateway", nil), "session")
+		next, stop := iter.Pull(web.WatchHolder(t.Context(), "session"))
+		defer stop()
+		next()
+
+		c.Kill("gateway")
+		if err := web.Wait(t.Context(), func(v cluster.View) bool { return len(v.Offline) == 1 }); err != nil {
+			t.Fatal(err)
+		}
+		died := time.Now()
+
+		if got, err := web.Holder(t.Context(), "session"); err != nil || got.Node != "" {
+			t.Errorf("Holder() = %+v, %v, want nobody", got, err)
+		}
+		if got := listLockNames(t, web); len(got) > 0 {
+			t.Errorf("Holders() lists %q, want nothing", got)
+		}
+		if got, _ := next(); got.Node != "" || time.Since(died) > 0 {
+			t.Errorf("WatchHolder() yields %+v after %v, want nobody immediately", got, time.Since(died))
 		}
 	})
 }
