@@ -120,7 +120,7 @@ func (l *lab) join(t testing.TB, id string, handle func(context.Context, *handle
 	if err != nil {
 		t.Fatal(err)
 	}
-	caller, err := request.NewCaller(n.nc, "test", id, func(n request.Node) members.State { return l.view().State(n.ID, n.Token) }, log)
+	caller, err := request.NewCaller(t.Context(), n.nc, "test", id, func(n request.Node) members.State { return l.view().State(n.ID, n.Token) }, log)
 	if err != nil {
 		t.Fatal(err)
 	}

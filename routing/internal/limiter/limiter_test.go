@@ -36,7 +36,7 @@ func TestNodesThatCannotReportDoNotStallTheKind(t *testing.T) {
 			}
 		}
 		state := func(n request.Node) members.State { return view.State(n.ID, n.Token) }
-		caller, err := request.NewCaller(server.Dial(t), "test", "new", state, log)
+		caller, err := request.NewCaller(t.Context(), server.Dial(t), "test", "new", state, log)
 		if err != nil {
 			t.Fatal(err)
 		}

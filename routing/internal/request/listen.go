@@ -9,11 +9,12 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// listenTimeout is how long Listen waits for the NATS server to confirm the subscriptions.
+// listenTimeout is how long the NATS server may take to confirm a change of the subscriptions.
 const listenTimeout = 10 * time.Second
 
 // Listen subscribes to requests for the given incarnation, replacing the subscription of any previous one. It must
@@ -57,7 +58,7 @@ func (s *Server) subscribe(ctx context.Context, token string) error {
 		}
 		s.subs[subject] = sub
 	}
-	if err := s.nc.FlushWithContext(ctx); err != nil {
+	if err := natsio.Flush(ctx, s.nc); err != nil {
 		return fmt.Errorf("subscribe to requests: %w", err)
 	}
 	for subject := range queues {

@@ -54,7 +54,7 @@ func TestCallHereIsLikeAnyOther(t *testing.T) {
 	}
 	server := listen(t, nc, self, map[string]*handler.Runner{"k": handler.New(handler.Kind{Name: "k", Handle: handle})})
 	call := func(here *Server, r Request) string {
-		caller := must(NewCaller(nc, cluster, self.ID, viewOf(self).State, nil))
+		caller := must(NewCaller(t.Context(), nc, cluster, self.ID, viewOf(self).State, nil))
 		defer caller.Close()
 		caller.Local = here
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
@@ -90,7 +90,7 @@ func TestCallHereWhileNATSIsAway(t *testing.T) {
 	srv := natstest.Start(t)
 	self := Node{"a", "token"}
 	nc := dial(t, srv.URL())
-	caller := must(NewCaller(nc, cluster, self.ID, viewOf(self).State, nil))
+	caller := must(NewCaller(t.Context(), nc, cluster, self.ID, viewOf(self).State, nil))
 	defer caller.Close()
 	var ran runs
 	caller.Local = serve(t, nc, self, 1, func(id string) error { ran.add(id); return nil })

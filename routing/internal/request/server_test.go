@@ -182,7 +182,7 @@ func TestMissingPermission(t *testing.T) {
 			t.Errorf("listen: %v", err)
 		}
 	}
-	if _, err := NewCaller(as("some"), cluster, "lonely", viewOf().State, nil); !errors.Is(err, nats.ErrPermissionViolation) {
+	if _, err := NewCaller(t.Context(), as("some"), cluster, "lonely", viewOf().State, nil); !errors.Is(err, nats.ErrPermissionViolation) {
 		t.Errorf("new caller: %v", err)
 	}
 }
