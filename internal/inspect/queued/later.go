@@ -4,6 +4,7 @@ import (
 	"context"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio/read"
@@ -104,14 +105,16 @@ func (q *laterQueue) isHeld(ctx context.Context, m Message) (bool, error) {
 
 func (q *laterQueue) remove(ctx context.Context, ms []Message) (int, error) {
 	var seqs []uint64
+	dueTimes := map[uint64]time.Time{}
 	for _, m := range ms {
 		if seq := q.originalOf(m); m.State == waiting.Ready && seq > 0 {
 			q.releaseLater(queueName{wire.Mailbox, m.Node}, seq) // The node removes the standby, which it would otherwise store again.
 		} else {
 			seqs = append(seqs, m.Seq)
+			dueTimes[m.Seq] = m.Due
 		}
 	}
-	n, err := deleteAll(ctx, q.NC, q.stream, seqs)
+	n, err := deleteTimed(ctx, q.NC, q.stream, seqs, dueTimes)
 	return n + len(ms) - len(seqs), err
 }
 

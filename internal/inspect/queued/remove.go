@@ -14,6 +14,7 @@ import (
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/wire"
@@ -157,10 +158,19 @@ func sequencesOf(ms []Message) []uint64 {
 
 // deleteAll deletes messages one by one, and returns how many of them existed.
 func deleteAll(ctx context.Context, nc *nats.Conn, stream string, seqs []uint64) (int, error) {
+	return deleteTimed(ctx, nc, stream, seqs, nil)
+}
+
+// deleteTimed is deleteAll for messages that leave the stream when they are due. A message that is gone after an unanswered
+// attempt counts as deleted only if it cannot have left in that way.
+func deleteTimed(ctx context.Context, nc *nats.Conn, stream string, seqs []uint64, dueTimes map[uint64]time.Time) (int, error) {
 	var n atomic.Int64
-	err := writeConcurrently(ctx, seqs, func(ctx context.Context, seq uint64) error {
-		existed, err := write.Delete(ctx, nc, stream, seq)
-		if existed {
+	err := flight.ForEach(maxConcurrentWrites, len(seqs), func(i int) error {
+		certainly, possibly, err := write.DeleteWithRetries(ctx, nc, stream, seqs[i])
+		due, isTimed := dueTimes[seqs[i]]
+		mayHaveLeft := isTimed && !due.After(clock.Of(nc).Now())
+		hasLostReply := possibly && !mayHaveLeft
+		if certainly || hasLostReply {
 			n.Add(1)
 		}
 		return err

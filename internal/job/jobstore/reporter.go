@@ -14,8 +14,12 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// messageTimeout limits how long an operation on a message waits for the bucket.
-const messageTimeout = 5 * time.Second
+const (
+	// messageTimeout limits how long an operation on a message waits for the bucket. It outlasts an election.
+	messageTimeout = 30 * time.Second
+	// briefTimeout does the same for a report that the operation can do without, or that is repeated anyway.
+	briefTimeout = 5 * time.Second
+)
 
 // Reporter is how package routing reports what happens to a message outside of its handler. A report does nothing if the
 // message is not a job, if it does not concern the job, or if the NATS user has no access to jobs.
@@ -60,13 +64,13 @@ func (r Reporter) ReportCancel(ctx context.Context, id string) (canceled bool, e
 
 // ReportDue notes that the delay of a message is about to be skipped. If that fails, a repair of the job only comes later.
 func (r Reporter) ReportDue(ctx context.Context, id, kind string, h nats.Header) {
-	_, _ = r.store.updateIfJob(ctx, id, jobrecord.EndDelay{Kind: kind, Incarnation: h.Get(wire.HeaderJob)})
+	_, _ = r.store.updateBriefly(ctx, id, jobrecord.EndDelay{Kind: kind, Incarnation: h.Get(wire.HeaderJob)})
 }
 
 // ReportDeadLetter fails the job of a message that becomes a dead letter on a node that does not handle its kind.
 func (r Reporter) ReportDeadLetter(ctx context.Context, id, kind string, h nats.Header, reason error) error {
 	e := jobrecord.DeadLetter{ID: id, Kind: kind, Incarnation: h.Get(wire.HeaderJob), Error: reason.Error()}
-	_, err := r.store.updateIfJob(ctx, id, e)
+	_, err := r.store.updateBriefly(ctx, id, e)
 	return err
 }
 
@@ -93,13 +97,19 @@ func WithDeletion(ctx context.Context, id string) context.Context {
 //
 // A record that cannot be updated does not prevent the replay, because a replayed message also reopens its job.
 func (r Reporter) ReportReplay(ctx context.Context, id, kind string, h nats.Header, letter uint64, resend func() error) error {
-	reopened, _ := r.store.updateIfJob(ctx, id, jobrecord.Reopen{Kind: kind, Incarnation: h.Get(wire.HeaderJob), Letter: letter})
+	reopened, _ := r.store.updateBriefly(ctx, id, jobrecord.Reopen{Kind: kind, Incarnation: h.Get(wire.HeaderJob), Letter: letter})
 	err := resend()
 	if errors.Is(err, outcome.ErrNotDelivered) && reopened.Stored() {
 		// If this fails too, or the outcome is unknown, the reconciler completes the replay.
-		_, _ = r.store.updateIfJob(context.WithoutCancel(ctx), id, jobrecord.RevertReopen{Letter: letter, Code: reopened.Before.Code})
+		_, _ = r.store.updateBriefly(context.WithoutCancel(ctx), id, jobrecord.RevertReopen{Letter: letter, Code: reopened.Before.Code})
 	}
 	return err
+}
+
+func (s *Store) updateBriefly(ctx context.Context, id string, e jobrecord.Event) (Change, error) {
+	ctx, cancel := context.WithTimeout(ctx, briefTimeout)
+	defer cancel()
+	return s.updateIfJob(ctx, id, e)
 }
 
 func (s *Store) updateIfJob(ctx context.Context, id string, e jobrecord.Event) (Change, error) {

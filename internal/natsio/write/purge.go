@@ -23,6 +23,17 @@ func Purge(ctx context.Context, nc *nats.Conn, stream, subject string, seq uint6
 	return result.Purged, nil
 }
 
+// DeleteWithRetries is [Delete] through transient errors. It reports whether it has certainly removed the message, and
+// otherwise whether an attempt without an answer may have done so.
+func DeleteWithRetries(ctx context.Context, nc *nats.Conn, stream string, seq uint64) (certainly, possibly bool, err error) {
+	err = natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
+		certainly, err = Delete(ctx, nc, stream, seq)
+		possibly = possibly || natsio.MayBeStored(err)
+		return err
+	})
+	return certainly, possibly && err == nil, err
+}
+
 // Delete removes a message. It returns false if there is none with that sequence.
 func Delete(ctx context.Context, nc *nats.Conn, stream string, seq uint64) (bool, error) {
 	request := fmt.Appendf(nil, `{"seq": %d, "no_erase": true}`, seq)
