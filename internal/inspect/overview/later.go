@@ -114,7 +114,9 @@ func (r laterReader) addDue(ctx context.Context, due waiting.Backlogs, stream, f
 	default:
 		next = c.Delivered.Stream + 1
 	}
-	info, err := read.Info(ctx, r.js, stream, filter)
+	info, err := natsio.RepeatUnanswered(ctx, func(ctx context.Context) (*jetstream.StreamInfo, error) {
+		return read.Info(ctx, r.js, stream, filter)
+	})
 	if err != nil {
 		return err
 	}

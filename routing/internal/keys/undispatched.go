@@ -6,7 +6,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/catga/catga-go/internal/inspect/waiting"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/wire"
@@ -126,7 +129,9 @@ func (k *Keys) countKeyed(ctx context.Context) (map[string]waiting.Backlog, erro
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	info, err := read.Info(ctx, k.js, k.stream, ">")
+	info, err := natsio.RepeatUnanswered(ctx, func(ctx context.Context) (*jetstream.StreamInfo, error) {
+		return read.Info(ctx, k.js, k.stream, ">")
+	})
 	if err != nil {
 		return nil, err
 	}
