@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/natstest"
 )
 
 func TestCallReachesItsTarget(t *testing.T) {
@@ -132,38 +131,6 @@ func TestCallsInProgressAtANodeThatIsLost(t *testing.T) {
 				t.Errorf("after %v, %v at most", took, c.most)
 			}
 		})
-	}
-}
-
-func TestCallerThatReconnectsGetsItsAnswer(t *testing.T) {
-	w := newWorld(t)
-	begun, finish := make(chan struct{}, 10), make(chan struct{})
-	w.join(t, "p", func(n *cluster.Node) {
-		cluster.HandleCall(n, func(context.Context, *cluster.Msg[echo]) (echoed, error) {
-			begun <- struct{}{}
-			<-finish
-			return echoed{Node: "p"}, nil
-		})
-	})
-	proxy := natstest.NewProxy(t, firstURL(w.url))
-	nc, err := cluster.Dial(bounded(t), proxy.URL())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(nc.Close)
-	caller := joined(t, w.nodeOver(t, nc, cluster.Config{Node: "caller"}, nil))
-	answers := make(chan error, 1)
-	go func() {
-		_, err := cluster.Call(bounded(t), caller, cluster.Any(), echo{}, cluster.Idempotent())
-		answers <- err
-	}()
-	receive(t, begun, "the call")
-	proxy.Refuse()
-	natstest.Eventually(t, "the caller is disconnected", func() bool { return !nc.IsConnected() })
-	close(finish) // the answer is lost
-	proxy.Accept()
-	if err := receive(t, answers, "the answer"); err != nil {
-		t.Error(err)
 	}
 }
 

@@ -4,6 +4,11 @@
 // differ are listed in differences. Such a cell must still differ, in the way that is listed, so the list cannot go stale.
 //
 // Run one cell with go test ./integration_test/conformance -run 'TestConformance/poison_message/^Key$'.
+//
+// A second table runs every exported operation under every trouble of NATS. troubles_test.go has the troubles and the rules,
+// operations_test.go the exceptions, and the other operations_*_test.go files the rows. It needs the simulator's runtime:
+//
+//	go run ./integration_test/simulation/simulate troubles 'EachRequest/jobs.Signal'
 package conformance
 
 import (

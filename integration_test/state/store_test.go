@@ -430,31 +430,6 @@ func TestManyChangeOneValue(t *testing.T) {
 	}
 }
 
-// NATS stores a change, but its answer comes too late. The change still counts once.
-func TestAnswerThatIsLost(t *testing.T) {
-	natstest.Slow(t)
-	t.Parallel()
-	srv := natstest.Start(t)
-	s := accounts(t, natstest.Dial(t, srv.URL()))
-	for i, by := range [][]state.Option{nil, {state.By(&cluster.Msg[entry]{Key: "ann", Seq: 1})}} {
-		ran := 0
-		a, err := s.Update(t.Context(), "ann", func(a *account) error {
-			if ran++; ran == 1 {
-				srv.Pause()
-				time.AfterFunc(3*time.Second, srv.Resume) // an answer may take 2 s
-			}
-			a.Cents++
-			return nil
-		}, by...)
-		if err != nil || a.Cents != i+1 {
-			t.Errorf("%v, %v", a, err)
-		}
-		if a, err := s.Get(t.Context(), "ann"); err != nil || a.Cents != i+1 {
-			t.Errorf("%v, %v", a, err)
-		}
-	}
-}
-
 // A user with the permissions of a node can do everything, and an error names one that is missing.
 func TestPermissionsOfAStore(t *testing.T) {
 	t.Parallel()

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/catga/catga-go/internal/natstest/machine"
 )
 
 // attrDeferred tells tools/flaky that the quick tier has left a test to the gate, and why.
@@ -18,6 +20,15 @@ const attrDeferred = "deferred"
 func Heavy(t testing.TB) {
 	t.Helper()
 	deferToGate(t, "heavy")
+}
+
+// Simulated marks a test that needs the simulator's runtime, on which fake time covers several servers and passes while a
+// goroutine waits for a mutex. The command "simulate troubles" runs such tests.
+func Simulated(t testing.TB) {
+	t.Helper()
+	if !machine.IsSupported {
+		t.Skip("this test needs the simulator's runtime: go run ./integration_test/simulation/simulate troubles")
+	}
 }
 
 func deferToGate(t testing.TB, kind string) {
