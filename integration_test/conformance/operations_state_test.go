@@ -28,6 +28,13 @@ var stateOperations = []operation{
 		got, err := c.store.All(c.begin())
 		return expect(err, got[c.id], 1)
 	}},
+	{"state.Store.WithPrefix", func(c *cell) error {
+		prefix := c.id + "."
+		c.id = prefix + "key"
+		c.must(c.increment(c.ctx))
+		got, err := c.store.WithPrefix(c.begin(), prefix)
+		return expect(err, len(got), 1)
+	}},
 	{"state.Store.Watch", func(c *cell) error {
 		c.must(c.increment(c.ctx))
 		ctx := c.begin()
