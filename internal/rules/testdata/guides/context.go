@@ -70,7 +70,6 @@ var (
 	ship                     func(context.Context, string, Payment) (string, error)
 	resize                   func(context.Context, string) error
 	scrapeUntilCanceled      func(context.Context, string) error
-	serveClient              func(context.Context) error
 	runExport                func(context.Context, cluster.Term) error
 	sendDueInvoices          func(context.Context, uint64) error
 	sendEmail                func(context.Context, *cluster.Msg[SendEmail]) error
