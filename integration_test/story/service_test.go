@@ -22,6 +22,7 @@ import (
 	"github.com/catga/catga-go/dashboard"
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/jobs"
+	"github.com/catga/catga-go/presence"
 	"github.com/catga/catga-go/state"
 )
 
@@ -79,6 +80,7 @@ type service struct {
 	serviceSpec
 	node     *cluster.Node
 	accounts *state.Store[int]
+	devices  *presence.Directory[int] // has an entry for each running task
 	log      *slog.Logger
 }
 
@@ -207,7 +209,13 @@ func (s *service) registerTasks() error {
 	cluster.Lead(s.node, "boss", func(ctx context.Context, _ cluster.Term) error {
 		return s.holdTerm(ctx, "leader", "boss")
 	})
+	s.devices = presence.New[int](s.node, "devices")
 	runTask := func(ctx context.Context, key string, _ cluster.Term) error {
+		remove, err := s.devices.Add(key, s.Version)
+		if err != nil {
+			return err
+		}
+		defer remove()
 		return s.holdTerm(ctx, "task", key)
 	}
 	if s.Version == 1 {
@@ -347,12 +355,17 @@ func (s *service) sendBatch(r *http.Request) (any, error) {
 
 // ownership is one node's view of the cluster.
 type ownership struct {
+	Node    string
 	Members int
-	Keys    []string // the keys whose tasks this node should run
+	Keys    []string            // the keys whose tasks this node should run
+	Present map[string][]string // the keys in its copy of the directory, by node
 }
 
 func (s *service) listOwners(*http.Request) (any, error) {
-	own := ownership{Members: len(s.node.Members())}
+	own := ownership{Node: s.node.ID(), Members: len(s.node.Members()), Present: map[string][]string{}}
+	for _, e := range s.devices.List("") {
+		own.Present[e.Node] = append(own.Present[e.Node], e.Key)
+	}
 	for spread, keys := range map[string][]string{"poll": listIDs("device", deviceCount), "scrape": listIDs("target", 6)} {
 		for _, key := range keys {
 			if owner, _ := s.node.View().Owner(spread, key); owner.ID == s.node.ID() {

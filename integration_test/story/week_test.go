@@ -111,12 +111,15 @@ func (w *week) eventually(check func() error) {
 	}
 }
 
-// awaitTasks waits until the copies see each other, one of them leads, and every task runs on its owner.
+// awaitTasks waits until the copies see each other, one of them leads, every task runs on its owner, and every copy
+// of the directory says so.
 func (w *week) awaitTasks() {
 	w.t.Helper()
 	w.eventually(func() error {
 		ready := w.listReady()
 		leaders, tasks := 0, 0
+		owned := map[string][]string{}
+		var views []ownership
 		for _, p := range ready {
 			own, err := getJSON[ownership](p.url + "/owners")
 			if err != nil {
@@ -129,6 +132,16 @@ func (w *week) awaitTasks() {
 			}
 			leaders += len(w.journal.listTerms(p.name, "leader"))
 			tasks += len(running)
+
+			views = append(views, own)
+			if len(running) > 0 {
+				owned[own.Node] = running
+			}
+		}
+		for _, own := range views {
+			if !maps.EqualFunc(own.Present, owned, slices.Equal) {
+				return fmt.Errorf("the directory of %s has %v, want %v", own.Node, own.Present, owned)
+			}
 		}
 		if leaders != 1 || tasks < deviceCount {
 			return fmt.Errorf("%d leaders and %d tasks are running", leaders, tasks)
