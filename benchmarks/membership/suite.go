@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -20,6 +21,8 @@ const (
 	// mostPeers is the largest cluster that is compared with memberlist.
 	mostPeers = 50
 )
+
+var memberCases = []string{caseForm, caseJoin, caseCrash, caseHang, caseFalseDeaths}
 
 // Suite measures membership.
 type Suite struct {
@@ -38,7 +41,7 @@ func (s *Suite) Flags(flags *flag.FlagSet) {
 
 // Cases implements bench.Suite.
 func (s *Suite) Cases() []string {
-	return []string{caseForm, caseJoin, caseCrash, caseHang, caseFalseDeaths}
+	return slices.Concat(memberCases, presenceCases)
 }
 
 // Run implements bench.Suite. It measures each cluster size in -nodes.
@@ -55,11 +58,14 @@ func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options)
 			return fmt.Errorf("%d nodes: %w", n, err)
 		}
 	}
-	return nil
+	return s.measurePresence(ctx, out, opts)
 }
 
 // size measures one cluster size.
 func (s *Suite) size(ctx context.Context, out *bench.Printer, opts bench.Options, n int) error {
+	if !slices.ContainsFunc(memberCases, opts.Wants) {
+		return nil
+	}
 	if err := filesFor(n); err != nil {
 		return err
 	}

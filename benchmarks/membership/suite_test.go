@@ -47,7 +47,7 @@ func lines(t *testing.T, ctx context.Context, opts bench.Options, args ...string
 func TestSuiteMeasures(t *testing.T) {
 	// least is the smallest figure of each case that can be true.
 	least := map[any]float64{caseForm: 0.001, caseJoin: 0.0001, caseCrash: 0.0001, caseHang: 3, caseFalseDeaths: 0}
-	all, err := lines(t, t.Context(), bench.Options{Rounds: 1}, "-nodes", "5")
+	all, err := lines(t, t.Context(), bench.Options{Rounds: 1, Cases: memberCases}, "-nodes", "5")
 	if err != nil || len(all) != len(least) {
 		t.Fatalf("%d results: %v", len(all), err)
 	}
@@ -56,6 +56,19 @@ func TestSuiteMeasures(t *testing.T) {
 			if figure, ok := r[side].(float64); !ok || figure < least[r["case"]] {
 				t.Errorf("%s is implausible: %v", side, r)
 			}
+		}
+	}
+}
+
+func TestSuiteMeasuresPresence(t *testing.T) {
+	cases := []string{caseSeen, caseChanges, caseLookup, caseMemory, caseSync}
+	all, err := lines(t, t.Context(), bench.Options{Rounds: 1, Cases: cases})
+	if err != nil || len(all) != len(cases) {
+		t.Fatalf("got %d results and the error %v, want %d", len(all), err, len(cases))
+	}
+	for _, r := range all {
+		if figure, _ := r["ours"].(float64); figure <= 0 {
+			t.Errorf("got %v, want a positive figure", r)
 		}
 	}
 }
