@@ -2,7 +2,10 @@ package simulation
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
+	"fmt"
+	"slices"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
@@ -33,6 +36,11 @@ var lockRules = []rule{
 		"lock-stays-free", "guarantees.md#failures",
 		"A waiting node gets a lock or a leadership promptly when its holder returns, leaves or crashes.",
 		(*checker).checkHandovers,
+	},
+	{
+		"holder-invented", membershipSource,
+		"ErrLocked means that the lock is held, and Holders names no node that the caller knows to be dead.",
+		(*checker).checkHolderClaims,
 	},
 }
 
@@ -75,6 +83,49 @@ func (w *world) recordTerm(ctx context.Context, p *process, held cluster.Term, o
 		logf("%s: releases %s: %v", p.id, t.Name, cause)
 	}
 	return t
+}
+
+// holderClaim is an answer about a lock whose true state is known.
+type holderClaim struct {
+	text    string
+	isWrong bool
+}
+
+func (w *world) recordHolderClaim(p *process, isWrong bool, answer any) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.holderClaims = append(w.holderClaims, holderClaim{fmt.Sprintf("%s is told at %v: %v", p.id, now(), answer), isWrong})
+}
+
+func (w *world) tryUnusedLock(p *process) {
+	release := func(context.Context, cluster.Term) error { return nil }
+	err := p.node.Lock(context.Background(), "unused-"+rand.Text(), release, cluster.WaitAtMost(0))
+	w.recordHolderClaim(p, errors.Is(err, cluster.ErrLocked), err)
+}
+
+// lookForDeadHolder lists the holders right after a death, before the purge of the dead node's locks.
+func (w *world) lookForDeadHolder(ctx context.Context, p *process, lost cluster.Member) {
+	isDead := func() bool { // An incarnation that was merely replaced keeps its locks for its lease.
+		m, _ := p.node.View().Member(lost.ID)
+		return m.State == cluster.Offline && m.Incarnation == lost.Incarnation
+	}
+	if !w.Does(program.OpenSession) || !isDead() {
+		return
+	}
+
+	holders, err := p.node.Holders(ctx)
+	if err == nil && isDead() {
+		isLost := func(h cluster.Holder) bool { return h.Node == lost.ID && h.Incarnation == lost.Incarnation }
+		w.recordHolderClaim(p, slices.ContainsFunc(holders, isLost), holders)
+	}
+}
+
+func (k *checker) checkHolderClaims() {
+	for _, claim := range k.holderClaims {
+		if k.finds(claim.isWrong) {
+			k.fail("%s", claim.text)
+		}
+	}
 }
 
 func (w *world) dismissLeader() {

@@ -89,6 +89,7 @@ func (w *world) watchMembers(ctx context.Context, p *process) {
 		case cluster.Synced:
 		case cluster.Lost:
 			w.recordDeathLocked(p, e.Member)
+			go w.lookForDeadHolder(ctx, p, e.Member)
 			delete(p.watched, e.Member.ID)
 		case cluster.Left:
 			delete(p.watched, e.Member.ID)

@@ -10,6 +10,8 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // This file performs the operations on spreads, readiness and sessions. rules_owners_test.go checks them.
@@ -39,6 +41,9 @@ type ownerHistory struct {
 	directory    []cluster.Holder
 	directoryErr error
 	openTerms    []*term
+	// storedSessions counts the records of sessions at rest. Holders hides those of dead nodes, purged or not.
+	storedSessions int
+	holderClaims   []holderClaim
 }
 
 type taskList struct {
@@ -211,15 +216,30 @@ func (w *world) joinUnderRun(ctx context.Context, p *process) error {
 // recordOwners reads the holders of the sessions of a cluster that is at rest.
 func (w *world) recordOwners() {
 	var holders []cluster.Holder
+	var stored int
 	var err error
 	if p := w.findLive(observer); p != nil && w.Does(program.OpenSession) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		holders, err = p.node.Holders(ctx)
+		stored = countStoredSessions(ctx, p.node)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.directory = slices.DeleteFunc(holders, func(h cluster.Holder) bool { return !strings.HasPrefix(h.Name, sessionPrefix) })
 	w.directoryErr = err
+	w.storedSessions = stored
 	w.openTerms = slices.DeleteFunc(slices.Clone(w.terms), func(t *term) bool { return t.end != never.at })
+}
+
+// countStoredSessions returns too low a number if a read fails.
+func countStoredSessions(ctx context.Context, n *cluster.Node) (count int) {
+	bucket := wire.Cluster(n.Cluster()).Bucket(wire.Locks)
+	for m := range read.All(ctx, n.Conn(), bucket.Stream(), read.Query{Seq: 1, NextBySubj: bucket.KeySubject(">")}) {
+		key := strings.TrimPrefix(m.Subject, bucket.KeySubject(""))
+		if strings.HasPrefix(wire.Unescape(key), sessionPrefix) {
+			count++
+		}
+	}
+	return count
 }

@@ -15,20 +15,21 @@ type coreHistory struct {
 	shareHistory
 	rushHistory
 	ownerHistory
-	lives    []*process // all incarnations
-	deaths   []death
-	views    []finalView
-	retired  []retiredMailbox
-	answers  []answer
-	terms    []*term
-	applied  []entry
-	receipts []receipt
-	cartRuns []*run
-	invoices []*run              // Spec.ID is the operation that has started the job.
-	startups []*run              // Spec.ID is the schedule.
-	logs     map[string][]string // the final values of package state by key, and the final topic under topicName
-	logsErr  error
-	coreRead duration // when the views and the logs were read
+	presenceCopies []presenceCopy
+	lives          []*process // all incarnations
+	deaths         []death
+	views          []finalView
+	retired        []retiredMailbox
+	answers        []answer
+	terms          []*term
+	applied        []entry
+	receipts       []receipt
+	cartRuns       []*run
+	invoices       []*run              // Spec.ID is the operation that has started the job.
+	startups       []*run              // Spec.ID is the schedule.
+	logs           map[string][]string // the final values of package state by key, and the final topic under topicName
+	logsErr        error
+	coreRead       duration // when the views and the logs were read
 
 	relayed    []relayedJob
 	packedRuns []string // the IDs of the jobs
@@ -68,6 +69,9 @@ func (w *world) startWatchers(p *process) {
 		cancel()
 	}()
 	go w.watchMembers(ctx, p)
+	if p.visitors != nil {
+		go w.watchPresence(ctx, p.visitors)
+	}
 	if w.usesState() {
 		go w.watchStore(ctx, p)
 	}
@@ -111,6 +115,7 @@ func (w *world) invokeCore(ctx context.Context, p *process, c *call) (err error)
 	case program.Gather:
 		return gatherReplies(ctx, p.node, c)
 	case program.Lock:
+		go w.tryUnusedLock(p)
 		return p.node.Lock(ctx, c.Name, func(ctx context.Context, t cluster.Term) error {
 			return w.holdTerm(ctx, p, t, c.Op)
 		}, cluster.Places(c.Value))
@@ -137,6 +142,7 @@ func (w *world) invokeCore(ctx context.Context, p *process, c *call) (err error)
 // recordCore reads the views, the store and the topic of a cluster that is at rest.
 func (w *world) recordCore() {
 	w.recordOwners()
+	w.recordPresence()
 	logs, err := w.readLogs()
 	w.mu.Lock()
 	defer w.mu.Unlock()

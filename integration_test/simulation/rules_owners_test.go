@@ -275,4 +275,7 @@ func (k *checker) checkDirectory() {
 	if k.finds(k.directoryErr != nil || !slices.Equal(listed, held)) {
 		k.fail("at rest, the sessions are %q, but Holders returns %q and %v", held, listed, k.directoryErr)
 	}
+	if k.finds(k.storedSessions > len(held)) {
+		k.fail("at rest, the sessions are %q, but the bucket has %d", held, k.storedSessions)
+	}
 }

@@ -59,6 +59,26 @@ var ownerBugs = []bug{
 		new: "if $on { return false }",
 	},
 	{
+		name: "presence-outlives-node", feature: "presence", features: "only,send,any,nodes,faults,storm,kill,sessions",
+		under: "presence", function: "replica.removeAll",
+		new: "if $on { return }",
+	},
+	{
+		name: "presence-gap-ignored", feature: "presence", features: "only,send,any,nodes,faults,storm,cut,sessions",
+		under: "presence", function: "replica.hasGap",
+		new: "if $on && r.fetches > 0 { return false }",
+	},
+	{
+		name: "dead-holder-listed", feature: "locks", features: "only,send,any,nodes,faults,storm,kill,sessions",
+		under: "kvregistry", function: "Registry.listHolders",
+		old: "r.View().hasEnded(h)", new: "$0 && !$on",
+	},
+	{
+		name: "silence-means-locked", feature: "locks", features: "only,send,any,nodes,faults,storm,cut,locks",
+		under: "kvregistry", function: "waiter.tryPermits",
+		old: "isHeld && err == nil", new: "$0 || $on",
+	},
+	{
 		name: "dead-holder-stays", feature: "locks", features: "only,send,any,nodes,faults,storm,kill,sessions",
 		under: "kvregistry", function: "isAbandoned",
 		new: "if $on { return false }",
