@@ -41,7 +41,11 @@ func writeFile(t *testing.T, name string, data []byte) (path string) {
 // createCertificate returns a file with a key and a self-signed certificate, which servers and clients share.
 func createCertificate(t *testing.T) string {
 	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
-	template := &x509.Certificate{NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{{127, 0, 0, 1}}}
+	template := &x509.Certificate{
+		NotAfter:    time.Now().Add(time.Hour),
+		DNSNames:    []string{hostName(0), hostName(1), hostName(2)},
+		IPAddresses: []net.IP{{127, 0, 0, 1}}, // for the routes of separate servers
+	}
 	certificate := must(x509.CreateCertificate(rand.Reader, template, template, key.Public(), key))
 	return writeFile(t, "tls.pem", slices.Concat(
 		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}),

@@ -44,6 +44,9 @@ type fleet struct {
 	version int // of the copies that start from now on
 	lastID  atomic.Int64
 
+	dns     natstest.NameServer
+	dnsAddr string
+
 	stopTraffic func()
 
 	mu    sync.Mutex
@@ -59,6 +62,7 @@ func (f *fleet) start(indexes ...int) {
 	for _, i := range indexes {
 		spec, env := f.setup.configure(i)
 		spec.Version = f.version
+		spec.NameServer = f.dnsAddr
 		spec.HTTPAddr = natstest.Addrs(f.t, 1)[0]
 		cmd := natstest.Role(spec)
 		cmd.Env = slices.Concat(cmd.Env, []string{"NATS_URL=", "CATGA_NAME=" + nodeID(i)}, env)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/pprof"
 	"os"
@@ -72,6 +73,7 @@ func (getVersion) Returns(int)  {}
 type serviceSpec struct {
 	Version     int
 	HTTPAddr    string
+	NameServer  string // replaces those of the machine
 	Certificate string // a file, if the service uses TLS
 	Credentials string // a file, if it uses a JWT
 }
@@ -86,6 +88,10 @@ type service struct {
 
 // runService is the main function of the service. The test learns what happens from its log.
 func runService(spec serviceSpec) error {
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+		return net.Dial("tcp", spec.NameServer)
+	}}
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	s := &service{serviceSpec: spec, log: slog.New(slog.NewJSONHandler(os.Stdout, nil))}

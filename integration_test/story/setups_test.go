@@ -36,6 +36,13 @@ func nodeID(index int) string {
 	return fmt.Sprint("shop-", index)
 }
 
+func hostName(server int) string { return fmt.Sprintf("host%d.shop.test", server) }
+
+// byName replaces the IP address in the address or URL of a server with its host name.
+func byName(server int, addr string) string {
+	return strings.Replace(addr, "127.0.0.1", hostName(server), 1)
+}
+
 // embedServersWithTLS makes the first three copies run the servers. All further copies become their clients.
 func embedServersWithTLS(t *testing.T) setup {
 	spec := serviceSpec{Certificate: createCertificate(t)}
@@ -44,7 +51,7 @@ func embedServersWithTLS(t *testing.T) setup {
 	routes := natstest.Addrs(t, 3)
 	monitors := natstest.Addrs(t, 3)
 	common := []string{
-		fmt.Sprintf("CATGA_PEERS=shop-0=%s,shop-1=%s,shop-2=%s", routes[0], routes[1], routes[2]),
+		fmt.Sprintf("CATGA_PEERS=shop-0=%s,shop-1=%s,shop-2=%s", byName(0, routes[0]), byName(1, routes[1]), byName(2, routes[2])),
 		"CATGA_TOKEN=a-token",
 	}
 	return setup{
@@ -54,7 +61,8 @@ func embedServersWithTLS(t *testing.T) setup {
 			}
 			return spec, slices.Concat(common, []string{ // These differ only because the copies share a machine.
 				"CATGA_DIR=" + filepath.Join(dir, nodeID(i)),
-				"CATGA_ADDR=" + clients[i],
+				"CATGA_ADDR=" + byName(i, clients[i]),
+				"CATGA_PEER_ADDR=" + routes[i],
 				"CATGA_MONITOR=" + monitors[i],
 			})
 		},
@@ -73,7 +81,7 @@ func startServersBehindBalancer(t *testing.T) setup {
 	servers := natstest.StartCluster(t, 3)
 	url := startBalancer(t, servers.Servers)
 	return newSeparateSetup(t, servers, func(int) (serviceSpec, []string) {
-		return serviceSpec{}, []string{"NATS_URL=" + url}
+		return serviceSpec{}, []string{"NATS_URL=" + byName(0, url)}
 	})
 }
 
@@ -86,9 +94,14 @@ func startServersWithJWT(t *testing.T) setup {
 		natstest.ConfigText(operator),
 		natstest.ConfigText(secure),
 		natstest.ConfigText("cluster { "+secure+" }"))
+
+	var urls []string
+	for i, server := range servers.Servers {
+		urls = append(urls, byName(i, strings.Replace(server.URL(), "nats://", "tls://", 1)))
+	}
 	return newSeparateSetup(t, servers, func(i int) (serviceSpec, []string) {
 		spec := serviceSpec{Certificate: certificate, Credentials: credentials[nodeID(i)]}
-		return spec, []string{"NATS_URL=" + strings.ReplaceAll(servers.URL(), "nats://", "tls://")}
+		return spec, []string{"NATS_URL=" + strings.Join(urls, ",")}
 	})
 }
 

@@ -89,15 +89,18 @@ func runWeek(t *testing.T, start func(*testing.T) setup) {
 	}
 	scaleOutAndIn()
 
-	w.step("a NATS server stops for maintenance", w.setup.effectsOfServerStop...)
+	w.step("a NATS server stops for maintenance, and DNS loses all queries", w.setup.effectsOfServerStop...)
 	w.allowFromNowOn(finding("server_down"), finding("stream_degraded"), absentServerWarning)
+	w.dns.SetLoss(1)
 	w.setup.stopServer(w.fleet)
 	w.awaitTasks()
 	w.serveFor(2 * time.Second)
 
 	w.step("the server is away")
 	w.serveFor(8 * time.Second)
+	w.dns.SetLoss(0.1) // A new copy knows no address yet, so it needs some answers.
 	scaleOutAndIn()
+	w.dns.SetLoss(0)
 
 	w.step("the server returns", w.setup.effectsOfServerStart...)
 	w.setup.startServer(w.fleet)

@@ -39,6 +39,11 @@ func newWeek(t *testing.T, s setup) *week {
 	log := must(os.Create(filepath.Join(t.ArtifactDir(), "week.log")))
 	t.Cleanup(func() { _ = log.Close() })
 	f := &fleet{t: t, setup: s, journal: newJournal(log), version: 1, ready: map[int]*process{}}
+	f.dnsAddr = f.dns.Listen(t)
+	for i := range 3 {
+		f.dns.Set(hostName(i), "127.0.0.1")
+	}
+
 	m := &monitor{fleet: f, rules: readCriticalRules(t)}
 	repeat(t, scrapeInterval, m.scrape)
 	return &week{fleet: f, usualLatency: map[string]time.Duration{}, accepted: map[string]int{}}
