@@ -23,7 +23,7 @@ type presenceDocument struct {
 }
 
 func newPresence(t *target) *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use:               "presence NAME [PREFIX]",
 		Short:             "List the entries of a presence directory",
 		Example:           "  catga presence users\n  catga presence rooms lobby. --json",
@@ -41,6 +41,8 @@ func newPresence(t *target) *cobra.Command {
 			return t.listPresence(c, args[0], prefix)
 		},
 	}
+	c.Flags().BoolVar(&t.json, "json", false, "the same as --output json")
+	return c
 }
 
 func (t *target) listPresence(c *cobra.Command, name, prefix string) error {
