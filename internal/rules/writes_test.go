@@ -22,6 +22,7 @@ var corePublishers = map[string]string{
 	"instance.Instance.linger":         "a notice",
 	"kvregistry.Registry.openLifeline": "a notice",
 	"msgstore.Store.SetPaused":         "a notice",
+	"presence.Directory.sendBatch":     "changes of a directory",
 	"queue.Queue.announceStop":         "a notice",
 	"queue.puller.acceptDelivery":      "an ack",
 	"queue.Queue.prepareTimers":        "a notice",
