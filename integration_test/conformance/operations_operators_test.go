@@ -222,7 +222,8 @@ func (c *cell) addDeadLetter() (seq uint64) {
 	c.onCleanup(func() { _ = c.node.DeadLetters().Drop(c.ctx, seq) })
 
 	c.await("the message is a dead letter", func() bool {
-		for letter := range c.node.DeadLetters().Find(c.ctx, c.selectDead()) {
+		for letter, err := range c.node.DeadLetters().Find(c.ctx, c.selectDead()) {
+			c.must(err)
 			seq = letter.Seq
 		}
 		return seq > 0
