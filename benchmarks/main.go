@@ -26,6 +26,7 @@ import (
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 	"github.com/catga/catga-go/benchmarks/jobs"
 	"github.com/catga/catga-go/benchmarks/membership"
+	"github.com/catga/catga-go/benchmarks/recovery"
 	"github.com/catga/catga-go/benchmarks/sizing"
 )
 
@@ -36,6 +37,7 @@ var suites = map[string]bench.Suite{
 	"growth":       &growth.Suite{Progress: os.Stderr},
 	"jobs":         &jobs.Suite{Progress: os.Stderr},
 	"membership":   &membership.Suite{Progress: os.Stderr},
+	"recovery":     &recovery.Suite{},
 	"sizing":       &sizing.Suite{Progress: os.Stderr},
 }
 
