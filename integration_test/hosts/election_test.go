@@ -36,7 +36,7 @@ type load struct {
 }
 
 // outlastsElections reports whether the six syncs of an election exceed the default timeout. It then succeeds only by chance.
-func (c load) outlastsElections() bool { return 6*c.syncDelay > time.Second }
+func (c load) outlastsElections() bool { return 6*c.syncDelay > 1500*time.Millisecond }
 
 // Under each load, no term ends. Then the leader of the members and of a state store is cut off: its term ends
 // before the next one begins. No read is old, and no message or increment is lost.
