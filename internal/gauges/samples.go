@@ -9,6 +9,8 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/capacity"
+	"github.com/catga/catga-go/internal/link/presencelink"
+	"github.com/catga/catga-go/internal/nodelocal"
 )
 
 // This file has no clock and does no I/O.
@@ -216,5 +218,12 @@ func (r reading) addStorage(c capacity.Report, o cluster.Overview) {
 		if !b.Began.IsZero() {
 			r.add("catga.backup.age", c.Time.Sub(b.Began).Seconds())
 		}
+	}
+}
+
+func (r reading) addDirectories(node *cluster.Node) {
+	directories := nodelocal.Internals(node).(presencelink.Node).Directories()
+	for _, name := range slices.Sorted(maps.Keys(directories)) {
+		r.add("catga.presence.entries", float64(directories[name].CountEntries()), "directory", name)
 	}
 }
