@@ -102,6 +102,7 @@ func ListUnsimulated() []string {
 		// The simulator restarts nats-server without package embedded. Package disks tests damage with real processes.
 		"files of one of three embedded servers",
 		"Two embedded clusters",
+		"After a kill at any instant", // Package crashpoints enumerates the system calls of real processes.
 		"a backup of another lineage", // No simulated cluster takes periodic backups. Package admin tests them in fake time.
 	}
 }
