@@ -217,29 +217,32 @@ func (w *world) joinUnderRun(ctx context.Context, p *process) error {
 func (w *world) recordOwners() {
 	var holders []cluster.Holder
 	var stored int
-	var err error
+	var err, storedErr error
 	if p := w.findLive(observer); p != nil && w.Does(program.OpenSession) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		holders, err = p.node.Holders(ctx)
-		stored = countStoredSessions(ctx, p.node)
+		stored, storedErr = countStoredSessions(ctx, p.node)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.directory = slices.DeleteFunc(holders, func(h cluster.Holder) bool { return !strings.HasPrefix(h.Name, sessionPrefix) })
-	w.directoryErr = err
+	w.directoryErr = errors.Join(err, storedErr)
 	w.storedSessions = stored
 	w.openTerms = slices.DeleteFunc(slices.Clone(w.terms), func(t *term) bool { return t.end != never.at })
 }
 
-// countStoredSessions returns too low a number if a read fails.
-func countStoredSessions(ctx context.Context, n *cluster.Node) (count int) {
+func countStoredSessions(ctx context.Context, n *cluster.Node) (count int, _ error) {
 	bucket := wire.Cluster(n.Cluster()).Bucket(wire.Locks)
-	for m := range read.All(ctx, n.Conn(), bucket.Stream(), read.Query{Seq: 1, NextBySubj: bucket.KeySubject(">")}) {
+	for m, err := range read.All(ctx, n.Conn(), bucket.Stream(), read.Query{Seq: 1, NextBySubj: bucket.KeySubject(">")}) {
+		if err != nil {
+			return 0, err
+		}
+
 		key := strings.TrimPrefix(m.Subject, bucket.KeySubject(""))
 		if strings.HasPrefix(wire.Unescape(key), sessionPrefix) {
 			count++
 		}
 	}
-	return count
+	return count, nil
 }
