@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 	natstest.Main(m)
 }
 
-// fleet runs the copies n1, n2 and so on with the variables of the README.
+// fleet runs the copies trio-1, trio-2 and so on with the variables of the README.
 type fleet struct {
 	t        *testing.T
 	root     string
@@ -41,7 +41,7 @@ func startFleet(t *testing.T, wrapper ...string) *fleet {
 	natstest.Scenario(t)
 	f := &fleet{t: t, root: t.TempDir(), addrs: natstest.Addrs(t, 10), copies: map[int]*natstest.Child{}, wrapper: wrapper}
 	for i, addr := range natstest.Addrs(t, 3) {
-		f.peers = append(f.peers, fmt.Sprintf("n%d=%s", i+1, addr))
+		f.peers = append(f.peers, fmt.Sprintf("trio-%d=%s", i+1, addr))
 	}
 	f.start(1, 3)
 	f.awaitLeader()
@@ -65,7 +65,7 @@ func startFleet(t *testing.T, wrapper ...string) *fleet {
 func (f *fleet) start(first, last int) {
 	for n := first; n <= last; n++ {
 		cmd := natstest.Command(f.t.Context())
-		cmd.Env = append(cmd.Env, "CATGA_PEERS="+strings.Join(f.peers, ","), fmt.Sprint("CATGA_NAME=n", n),
+		cmd.Env = append(cmd.Env, "CATGA_PEERS="+strings.Join(f.peers, ","), fmt.Sprint("CATGA_NAME=trio-", n),
 			"CATGA_DIR="+filepath.Join(f.root, fmt.Sprint(n)), "CATGA_ADDR="+f.addrs[n-1])
 		if len(f.wrapper) > 0 {
 			cmd.Args = slices.Concat(f.wrapper, []string{cmd.Path}, cmd.Args[1:])
@@ -88,7 +88,7 @@ func (f *fleet) stop(first, last int) {
 	}
 	for n := first; n <= last; n++ {
 		if err := f.copies[n].Wait(); err != nil {
-			f.t.Errorf("n%d: %v", n, err)
+			f.t.Errorf("trio-%d: %v", n, err)
 		}
 		delete(f.copies, n)
 	}
@@ -109,7 +109,7 @@ func (f *fleet) await(what string, holds func() bool) {
 	poll(f.t, what, func() bool {
 		for n, c := range f.copies {
 			if c.Exited() {
-				f.t.Fatalf("n%d has exited: %v", n, c.Wait())
+				f.t.Fatalf("trio-%d has exited: %v", n, c.Wait())
 			}
 		}
 		return holds()
@@ -125,7 +125,7 @@ func (f *fleet) awaitMembers() {
 	f.t.Helper()
 	f.await("exactly the running copies are online", func() bool {
 		for n := 1; n <= len(f.addrs); n++ {
-			m, isKnown := f.observer.View().Member(fmt.Sprint("n", n))
+			m, isKnown := f.observer.View().Member(fmt.Sprint("trio-", n))
 			if isOnline := isKnown && m.State == cluster.Online; isOnline != (f.copies[n] != nil) {
 				return false
 			}

@@ -110,7 +110,7 @@ func (f *fleet) chooseBucketLeader() (n int) {
 			return false
 		}
 
-		n, err = strconv.Atoi(strings.TrimPrefix(stream.CachedInfo().Cluster.Leader, "n"))
+		n, err = strconv.Atoi(strings.TrimPrefix(stream.CachedInfo().Cluster.Leader, "trio-"))
 		if n == int(f.leader.Load()) {
 			_, _ = nc.Request("$JS.API.STREAM.LEADER.STEPDOWN."+bucket, nil, time.Second) // The next poll shows the result.
 			return false
