@@ -205,7 +205,7 @@ func TestAnHourOfBurstsRaisesNoAlarm(t *testing.T) {
 			})
 		}
 		s.must(s.sender.Schedule(s.t.Context(), "report", "@every 30s", receipt{}, cluster.SkipIfBusy()))
-		random, inspector := rand.New(rand.NewPCG(1, 2)), Inspect(s.sender) //nolint:gosec // The bursts must be repeatable.
+		random, inspector := rand.New(rand.NewPCG(1, 2)), Inspect(s.sender) // The bursts must be repeatable.
 		for end := time.Now().Add(time.Hour); time.Now().Before(end); {
 			var callers sync.WaitGroup
 			for i := range random.IntN(150) {

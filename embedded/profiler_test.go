@@ -3,7 +3,7 @@ package embedded
 import (
 	"net/http"
 	"net/http/httptest"
-	_ "net/http/pprof" //nolint:gosec // what a program does that wants the profiler
+	_ "net/http/pprof" // A program enables the profiler with this import.
 	"testing"
 
 	"github.com/catga/catga-go/internal/natstest"

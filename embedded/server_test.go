@@ -560,7 +560,7 @@ func TestConnectionClosedForGood(t *testing.T) {
 func TestConfigReportsAllProblems(t *testing.T) {
 	natstest.Scenario(t)
 	_, err := Start(t.Context(), Config{
-		Addr: "127.0.0.1", SyncEvery: -1, MaxMemory: -1, MaxStore: -1, MaxPayload: 1 << 30, TLS: &tls.Config{}, Token: "a b", //nolint:gosec // not used
+		Addr: "127.0.0.1", SyncEvery: -1, MaxMemory: -1, MaxStore: -1, MaxPayload: 1 << 30, TLS: &tls.Config{}, Token: "a b",
 	})
 	if !errors.Is(err, ErrConfig) {
 		t.Fatal(err)
@@ -570,7 +570,7 @@ func TestConfigReportsAllProblems(t *testing.T) {
 			t.Errorf("%v does not name %s", err, want)
 		}
 	}
-	for _, c := range []Config{{Addr: "a:b"}, {Addr: "a:70000"}, {Addr: "a:-1"}, {Token: "x"}, {TLS: &tls.Config{}}} { //nolint:gosec // not used
+	for _, c := range []Config{{Addr: "a:b"}, {Addr: "a:70000"}, {Addr: "a:-1"}, {Token: "x"}, {TLS: &tls.Config{}}} {
 		if _, err := Start(t.Context(), c); !errors.Is(err, ErrConfig) {
 			t.Errorf("%+v: %v", c, err)
 		}

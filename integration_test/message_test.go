@@ -45,7 +45,7 @@ func TestMessagesArriveAsTheyWereSent(t *testing.T) {
 		"", "", "", "a", "Z", "7", "-", "_", ".", " ", "\t", "\r", "\n", ":", ",", "/", "@", "*", ">", "\"", "%", "\x00", "\x7f", "\xff", "\u00a0", "é", "世",
 		"Status", "503", "Description", "Nats-Msg-Id", "Nats-Schedule", "Nats-Schedule-Target", "nats-ttl", "Catga-Key", "content-type", "traceparent", "NATS/1.0 404",
 	}
-	random := rand.New(rand.NewPCG(1, 2)) //nolint:gosec // the same each time
+	random := rand.New(rand.NewPCG(1, 2))
 	text := func(most int) (s string) {
 		for range random.IntN(most + 1) {
 			s += pieces[random.IntN(len(pieces))]

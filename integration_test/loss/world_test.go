@@ -90,7 +90,7 @@ func (w *world) addNode(id string) *node {
 	n.spawn = func() *natstest.Child {
 		cmd := natstest.Role(nodeSpec{
 			ID: id, Life: n.life, URL: w.nats.URL(), Handlers: w.handlers, Journals: w.dir, Logs: *logs,
-			Seed: natstest.Seed() + uint64(n.life)<<8 + uint64(id[1]), //nolint:gosec // never negative
+			Seed: natstest.Seed() + uint64(n.life)<<8 + uint64(id[1]),
 			Rate: float64(*rate) / float64(len(zones)), Keyed: *keyed,
 		})
 		cmd.Stderr = w.t.Output()

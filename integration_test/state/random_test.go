@@ -178,7 +178,7 @@ func join(t *testing.T, c *natstest.Cluster, i int) *cluster.Node {
 // fail kills or stops one server or process after the other, partitions the servers, or forces a leader election.
 func fail(ctx context.Context, t *testing.T, c *natstest.Cluster, workers []*natstest.Child) {
 	t.Helper()
-	random := rand.New(rand.NewPCG(natstest.Seed(), 0))                                        //nolint:gosec // the same for each seed
+	random := rand.New(rand.NewPCG(natstest.Seed(), 0))
 	upTo := func(most time.Duration) { time.Sleep(time.Duration(random.Int64N(int64(most)))) } // Faults occur at random times.
 	operator := natstest.Dial(t, c.URL())
 	count := map[string]int{}

@@ -131,8 +131,8 @@ func (n *NameServer) serveQuery(conn net.Conn) {
 
 	answer, due := n.acceptQuery(conn, query)
 	_ = conn.SetReadDeadline(due)
-	_, _ = io.Copy(io.Discard, conn)                                                        // This waits until the answer is due, or the client gives up.
-	_, _ = conn.Write(append([]byte{byte(len(answer) >> 8), byte(len(answer))}, answer...)) //nolint:gosec // It is short.
+	_, _ = io.Copy(io.Discard, conn) // This waits until the answer is due, or the client gives up.
+	_, _ = conn.Write(append([]byte{byte(len(answer) >> 8), byte(len(answer))}, answer...))
 
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -181,7 +181,7 @@ func encodeAnswer(query []byte, addrs map[string][]string) []byte {
 		}
 
 		// A record has a pointer to the name, the type, the class IN, a TTL of 0 and the address. The header counts it.
-		answer = append(answer, 0xc0, headerSize, 0, kind, 0, 1, 0, 0, 0, 0, 0, byte(ip.BitLen()/8)) //nolint:gosec // 4 or 16
+		answer = append(answer, 0xc0, headerSize, 0, kind, 0, 1, 0, 0, 0, 0, 0, byte(ip.BitLen()/8))
 		answer = append(answer, ip.AsSlice()...)
 		answer[7]++
 	}

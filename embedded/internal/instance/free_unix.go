@@ -13,5 +13,5 @@ func freeSpace(dir string) int64 {
 	if err := syscall.Statfs(dir, &stat); err != nil {
 		return math.MaxInt64
 	}
-	return int64(stat.Bavail) * int64(stat.Bsize) //nolint:gosec,unconvert // the types differ between systems
+	return int64(stat.Bavail) * int64(stat.Bsize) //nolint:unconvert // the types differ between systems
 }

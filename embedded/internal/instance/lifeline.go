@@ -74,7 +74,7 @@ func (i *Instance) ConfigureLifeline(o *nats.Options) {
 	// A peer advertises an IP address, which its certificate may not name. The connection carries no data, and counts only
 	// once the peer has confirmed it through the routes.
 	o.Secure = true
-	o.TLSConfig = &tls.Config{InsecureSkipVerify: true} //nolint:gosec // see above
+	o.TLSConfig = &tls.Config{InsecureSkipVerify: true}
 	for _, own := range []*tls.Config{i.Spec.Options.TLSConfig, i.Spec.Options.Cluster.TLSConfig} {
 		if own != nil {
 			o.TLSConfig.Certificates = append(o.TLSConfig.Certificates, own.Certificates...)

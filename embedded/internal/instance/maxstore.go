@@ -60,7 +60,7 @@ func (i *Instance) AdviseOnStorage() string {
 func dirSize(path string) (sum int64) {
 	_ = filepath.WalkDir(path, func(_ string, f fs.DirEntry, err error) error {
 		if err != nil {
-			return nil //nolint:nilerr // nats-server reports it
+			return nil // nats-server reports the error.
 		}
 		if i, err := f.Info(); err == nil && !i.IsDir() {
 			sum += i.Size()

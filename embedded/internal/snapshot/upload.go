@@ -234,7 +234,7 @@ func (s chunkSender) sendChunk(ctx context.Context, data []byte, timeout time.Du
 			return nil, explainTimeout(ctx, s.nc, s.subject, err)
 		}
 		if len(msg.Data) == 0 {
-			return nil, nil //nolint:nilnil // Only the last response has a state.
+			return nil, nil // Only the last response has a state.
 		}
 		var response struct {
 			Error *jetstream.APIError

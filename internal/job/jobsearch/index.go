@@ -47,9 +47,9 @@ type tag uint16
 func tagOf(property string) tag {
 	sum := ^uint32(0)
 	for i := range len(property) {
-		sum = crc32.IEEETable[byte(sum)^property[i]] ^ sum>>8 //nolint:gosec // The truncations are intended.
+		sum = crc32.IEEETable[byte(sum)^property[i]] ^ sum>>8 // The truncations are intended.
 	}
-	return tag(^sum) //nolint:gosec // See above.
+	return tag(^sum)
 }
 
 func kindTag(kind string) tag            { return tagOf("kind:" + kind) }
@@ -109,7 +109,7 @@ func (s *segment) add(e indexEntry, lifetime time.Duration) {
 	if s.data == nil {
 		s.data = append(make([]byte, 0, 1<<10), segmentVersion)
 	}
-	s.data = binary.AppendVarint(s.data, int64(e.seq-s.last)) //nolint:gosec // Replies arrive out of order.
+	s.data = binary.AppendVarint(s.data, int64(e.seq-s.last)) // Replies arrive out of order.
 	distance := uint64(0)
 	if e.replaced != 0 {
 		distance = e.seq - e.replaced
@@ -147,7 +147,7 @@ func decodeSegment(data []byte, visit func(indexEntry)) {
 			return
 		}
 		data = data[n+m+k:]
-		e.seq, e.replaced, e.tags = e.seq+uint64(delta), 0, e.tags[:0] //nolint:gosec // The sum wraps around as in add.
+		e.seq, e.replaced, e.tags = e.seq+uint64(delta), 0, e.tags[:0] // The sum wraps around as in add.
 		if distance != 0 {
 			e.replaced = e.seq - distance
 		}

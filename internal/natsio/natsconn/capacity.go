@@ -27,7 +27,7 @@ func CheckSubscriptionCapacity(ctx context.Context, nc *nats.Conn, n int) error 
 		}
 		sub, err := nc.ChanSubscribe(subject, received)
 		if err != nil {
-			return nil //nolint:nilerr // the connection is closed
+			return nil // The connection is closed.
 		}
 		defer func() { _ = sub.Unsubscribe() }() // It fails only if the connection is closed.
 	}

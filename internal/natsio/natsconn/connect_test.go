@@ -324,7 +324,7 @@ func TestConnectDoesNotRepeatWhatWaitingCannotFix(t *testing.T) {
 		"no credentials file":   {plain.ClientURL(), nats.UserCredentials("/no/such/user.creds"), "/no/such/user.creds"},
 		"no certificate file":   {plain.ClientURL(), nats.RootCAs("/no/such/ca.pem"), "/no/such/ca.pem"},
 		"untrusted certificate": {secure.ClientURL(), nil, "certificate"},
-		"no client certificate": {mutual.ClientURL(), nats.Secure(&tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS12}), "remote error"}, //nolint:gosec // the server's check is tested
+		"no client certificate": {mutual.ClientURL(), nats.Secure(&tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS12}), "remote error"}, // the server's check is tested
 		"no TLS":                {strings.Replace(plain.ClientURL(), "nats://", "tls://", 1), nil, "the server has no TLS: use nats:// instead of tls://"},
 	} {
 		t.Run(name, func(t *testing.T) {
