@@ -5,7 +5,10 @@ linters:
   # The default set (errcheck, govet, ineffassign, staticcheck, unused) and:
   enable:
     - errorlint # errors are wrapped and compared with errors.Is and errors.As
+    - forbidigo # the library uses no global state of the standard library
+    - gochecknoinits
     - misspell
+    - nolintlint
     - revive # only the rules below
     - unconvert
     - usestdlibvars
@@ -16,8 +19,27 @@ linters:
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln
+    forbidigo:
+      analyze-types: true
+      forbid:
+        - pattern: ^(log|flag|expvar)\.
+          pkg: ^(log|flag|expvar)$
+          msg: the global state of this package belongs to the program
+        - pattern: ^slog\.(Default|SetDefault|With|Log|LogAttrs|(Debug|Info|Warn|Error)(Context)?)$
+          msg: use the configured logger
+        - pattern: ^http\.(DefaultClient|DefaultServeMux|DefaultTransport|Handle|HandleFunc|Get|Post)$
+          msg: the default client and mux belong to the program
+        - pattern: ^(os\.(Stdout|Stderr|Exit)|fmt\.Print(f|ln)?)$
+          msg: a library neither writes to the terminal nor exits the process
+    nolintlint:
+      require-specific: true
+      require-explanation: true
+      allow-unused: true # Some findings depend on the platform.
     revive:
       rules:
+        - name: file-length-limit
+          arguments:
+            - max: 500
         - name: exported
         - name: package-comments
         - name: receiver-naming
@@ -37,6 +59,13 @@ linters:
       # nobody can act on the error.
       - linters: [errcheck]
         source: '^\s*(defer|go) .*\b(Close|RemoveAll)\('
+      # These rules apply only to the library of the root module, and not to
+      # tests, test kits or programs.
+      - linters: [forbidigo, gochecknoinits]
+        path: &not-library '_test\.go$|^(benchmarks|clustertest|cmd|dashboard/internal/(shop|sim)|deploy|examples|integration_test|internal/(natstest|releasetest)|otel|redis|tools)/'
+      - linters: [revive]
+        text: ^file-length-limit
+        path: *not-library
 
 formatters:
   enable:

@@ -28,8 +28,7 @@ var globals = map[string]string{
 	"internal/encoding/exactjson.layouts":                  "it memoizes a pure function of a type, as encoding/json does",
 }
 
-// TestNothingGlobal checks that a library keeps no state in package-level variables, uses none of the globals of the
-// standard library, and does nothing when it is imported.
+// TestNothingGlobal checks that a library keeps no state in package-level variables.
 func TestNothingGlobal(t *testing.T) {
 	found := mutableVariables(linkedCode(t))
 	for _, name := range slices.Sorted(maps.Keys(found)) {
@@ -40,41 +39,6 @@ func TestNothingGlobal(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(globals)) {
 		if found[name] == "" {
 			t.Errorf("%s is not a mutable variable any more: take it off the list", name)
-		}
-	}
-	for _, f := range files() {
-		if f.library() {
-			checkStandardGlobals(t, f)
-		}
-	}
-}
-
-func checkStandardGlobals(t *testing.T, f *file) {
-	t.Helper()
-	for _, pkg := range []string{"log", "flag", "expvar"} {
-		if f.imported(pkg) != "" {
-			t.Errorf("%s imports %s", f.name, pkg)
-		}
-	}
-	for _, pos := range f.uses("log/slog", "Default", "SetDefault", "Debug", "DebugContext", "Info", "InfoContext",
-		"Warn", "WarnContext", "Error", "ErrorContext", "Log", "LogAttrs", "With") {
-		t.Errorf("%s: the global logger", at(pos))
-	}
-	for _, pos := range f.uses("net/http", "DefaultClient", "DefaultServeMux", "DefaultTransport", "Handle", "HandleFunc", "Get", "Post") {
-		t.Errorf("%s: a global of net/http", at(pos))
-	}
-	for _, pos := range f.uses("os", "Stdout", "Stderr", "Exit") {
-		if where := f.dir() + "." + f.funcAt(pos); where == "embedded.logOrStderr" || where == "internal/risk.DefaultLogger" {
-			continue // Risks to data are reported even without a logger.
-		}
-		t.Errorf("%s: a library writes to the terminal or ends the process", at(pos))
-	}
-	for _, pos := range f.uses("fmt", "Print", "Printf", "Println") {
-		t.Errorf("%s: a library writes to the terminal", at(pos))
-	}
-	for _, d := range f.syntax.Decls {
-		if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv == nil && fn.Name.Name == "init" {
-			t.Errorf("%s: an init function", at(fn.Pos()))
 		}
 	}
 }
