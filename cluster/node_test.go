@@ -1,7 +1,6 @@
 package cluster_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -220,7 +219,7 @@ func TestHandleAfterAJoinThatFailed(t *testing.T) {
 func TestClosedConnectionEndsTheNode(t *testing.T) {
 	m := natstest.Memory(t)
 	nc := m.Dial(t)
-	var log syncBuffer
+	var log natstest.Transcript
 	n, err := cluster.New(nc, cluster.Config{Cluster: "test", Node: "n", Log: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
 	if err != nil {
 		t.Fatal(err)
@@ -245,7 +244,7 @@ func TestClosedConnectionEndsTheNode(t *testing.T) {
 // Logs go to many places where a login must not be.
 func TestLoginIsNotLogged(t *testing.T) {
 	server := natstest.Start(t, natstest.ConfigText("authorization { token: hunter2 }"))
-	var log syncBuffer
+	var log natstest.Transcript
 	logger := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	nc, err := cluster.Dial(t.Context(), strings.Replace(server.URL(), "//", "//hunter2@", 1), cluster.LogTo(logger))
 	if err != nil {
@@ -273,7 +272,7 @@ func TestConnectionThatMakesANodeLookDeadIsWarnedOf(t *testing.T) {
 		"MaxReconnects": {nats.MaxReconnects(60)},
 		"":              nil,
 	} {
-		var log syncBuffer
+		var log natstest.Transcript
 		n := newNode(t, m, cluster.Config{Log: slog.New(slog.NewTextHandler(&log, nil))}, opts...)
 		join(t, n)
 		warnings := 0
@@ -308,7 +307,7 @@ func TestLongTimeoutIsLogged(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var log syncBuffer
+		var log natstest.Transcript
 		n, err := cluster.New(nc, cluster.Config{Cluster: "test", Node: "n", Log: slog.New(slog.NewTextHandler(&log, nil))})
 		if err != nil {
 			t.Fatal(err)
@@ -328,23 +327,6 @@ func TestLongTimeoutIsLogged(t *testing.T) {
 
 func dialPlainly(urls string) (*nats.Conn, error) {
 	return nats.Connect(urls, nats.MaxReconnects(-1), nats.ReconnectWait(50*time.Millisecond))
-}
-
-type syncBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (b *syncBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *syncBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
 }
 
 type (
@@ -593,7 +575,7 @@ func TestLeaveAndCloseReturnThoughAHandlerDoesNot(t *testing.T) {
 func TestLeaveTellsHandlersAndItsCaller(t *testing.T) {
 	t.Parallel()
 	m := natstest.Memory(t)
-	var log syncBuffer
+	var log natstest.Transcript
 	began, end := make(chan string), make(chan struct{})
 	handled := make(chan *cluster.Msg[greeting], 1)
 	start := func(id string) *cluster.Node {

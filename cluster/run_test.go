@@ -97,10 +97,10 @@ func (*nearMisses) OnPointer(context.Context, *cluster.Msg[anyValue]) error { re
 func (nearMisses) ByValue(context.Context, cluster.Msg[getPrice]) error     { return nil }
 
 func TestRegisterWarnsOfSkippedMethods(t *testing.T) {
-	var log warnings
-	cluster.Register(newNode(t, natstest.Memory(t), cluster.Config{Log: log.logger()}), nearMisses{})
+	var log natstest.Transcript
+	cluster.Register(newNode(t, natstest.Memory(t), cluster.Config{Log: log.WarnLogger()}), nearMisses{})
 	for text, want := range map[string]int{"OnPointer": 1, "pointer receiver": 1, "ByValue": 1, "Validate": 0, "Greet": 0} {
-		if got := log.count(text); got != want {
+		if got := log.Count(text); got != want {
 			t.Errorf("the log mentions %q %d times, want %d", text, got, want)
 		}
 	}

@@ -3,11 +3,9 @@ package cluster_test
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"math"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -16,28 +14,6 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
 )
-
-// warnings collects the log lines of a node from level Warn up.
-type warnings struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (w *warnings) Write(p []byte) (int, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.text.Write(p)
-}
-
-func (w *warnings) logger() *slog.Logger {
-	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: slog.LevelWarn}))
-}
-
-func (w *warnings) count(text string) int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return strings.Count(w.text.String(), text)
-}
 
 // anyValue is a request that carries an arbitrary value, and whose reply does too.
 type anyValue struct{ Value any }
@@ -141,9 +117,9 @@ func TestInvalidInputIsAClientError(t *testing.T) {
 
 func TestJSONDoesNotChangeMessages(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
-		var log warnings
+		var log natstest.Transcript
 		ctx := t.Context()
-		n, values := joinEcho(t, natstest.Memory(t), cluster.Config{Log: log.logger()})
+		n, values := joinEcho(t, natstest.Memory(t), cluster.Config{Log: log.WarnLogger()})
 		const id = int64(1<<53 + 1)
 		must(t, n.Send(ctx, cluster.Any(), anyValue{id}))
 		wantValue(t, values, id)
@@ -169,7 +145,7 @@ func TestJSONDoesNotChangeMessages(t *testing.T) {
 		for range 2 {
 			must(t, n.Send(ctx, cluster.Any(), anyValue{order{"17", 5}}))
 		}
-		if got := log.count("order.cents"); got != 1 {
+		if got := log.Count("order.cents"); got != 1 {
 			t.Errorf("got %d warnings about the unexported field, want 1", got)
 		}
 	})
@@ -194,9 +170,9 @@ func TestUnencodableReplyFailsOnlyACall(t *testing.T) {
 
 func TestReusedIDIsReported(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
-		var log warnings
+		var log natstest.Transcript
 		ctx := t.Context()
-		n, _ := joinEcho(t, natstest.Memory(t), cluster.Config{Log: log.logger()})
+		n, _ := joinEcho(t, natstest.Memory(t), cluster.Config{Log: log.WarnLogger()})
 		for id, send := range map[string]func(id string, m anyValue) error{
 			"single": func(id string, m anyValue) error { return n.Send(ctx, cluster.Key("k"), m, cluster.Unique(id)) },
 			"batch": func(id string, m anyValue) error {
@@ -212,7 +188,7 @@ func TestReusedIDIsReported(t *testing.T) {
 				warnings int
 			}{{"ann", 0}, {"ann", 0}, {"bob", 1}, {"eve", 1}} {
 				must(t, send(id, anyValue{step.customer}))
-				if got := log.count("id=" + id); got != step.warnings {
+				if got := log.Count("id=" + id); got != step.warnings {
 					t.Errorf("%s: got %d warnings after %s, want %d", id, got, step.customer, step.warnings)
 				}
 			}

@@ -43,7 +43,7 @@ func TestLateAndUnreceivedSignals(t *testing.T) {
 		r.Advance(time.Hour)
 		wantInTimeline(t, n, "gives up", "dropped paid this signal came after the deadline")
 		wantInTimeline(t, n, "waits again", "received signal paid; dropped payment no wait has received this signal; done")
-		if r.logs.count("signals=payment ") != 1 || r.logs.count("signals=paid ") != 1 {
+		if r.logs.Count("signals=payment ") != 1 || r.logs.Count("signals=paid ") != 1 {
 			t.Error("the log does not name each unreceived signal once")
 		}
 	})

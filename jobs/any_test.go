@@ -210,7 +210,7 @@ func TestUnreceivedValuesAreNoAlarmAfterACancellation(t *testing.T) {
 			}
 			time.Sleep(6 * time.Second)
 			wantInTimeline(t, n, c.id, "the job has not received the last 1 of 1 values")
-			if got := logs.count("without receiving values"); got != c.warnings {
+			if got := logs.Count("without receiving values"); got != c.warnings {
 				t.Errorf("%s: %d warnings, want %d", c.id, got, c.warnings)
 			}
 		}

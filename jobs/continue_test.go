@@ -219,7 +219,7 @@ func TestPushOrStartFailsLoudly(t *testing.T) {
 		r.Settle()
 		r.ran.want(t, "d")
 		wantInTimeline(t, n, "x", "dropped itme the job has not received the last 1 of 1 values")
-		if letters := deadLetters(t, n); len(letters) != 0 || r.logs.count("has replaced a failed job") != 1 {
+		if letters := deadLetters(t, n); len(letters) != 0 || r.logs.Count("has replaced a failed job") != 1 {
 			t.Errorf("the failed run was replaced without a warning, or has left %v", letters)
 		}
 	})

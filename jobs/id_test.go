@@ -35,7 +35,7 @@ func TestReusedIDIsReported(t *testing.T) {
 		} {
 			err := step.send()
 			time.Sleep(time.Second) // The job runs.
-			if got := logs.count("job ID is reused"); err != nil || got != step.warnings {
+			if got := logs.Count("job ID is reused"); err != nil || got != step.warnings {
 				t.Fatalf("step %d: %d warnings, %v", i, got, err)
 			}
 		}

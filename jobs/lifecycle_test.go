@@ -137,7 +137,7 @@ func TestStartOrSendThatRunsNothingSaysSo(t *testing.T) {
 		} {
 			err := step.do()
 			time.Sleep(3 * time.Second) // The job runs.
-			if got := logs.count("nothing runs"); err != nil || got != step.warnings {
+			if got := logs.Count("nothing runs"); err != nil || got != step.warnings {
 				t.Fatalf("step %d: %d warnings, %v", i, got, err)
 			}
 		}
@@ -370,7 +370,7 @@ func TestHandlerThatBlocksInResultIsReported(t *testing.T) {
 		start(t, n, "parent", encode{})
 		time.Sleep(15 * time.Second)
 		is(t, n, "parent", "done 1 7")
-		if got := logs.count("call jobs.AwaitJobs first"); got != 1 {
+		if got := logs.Count("call jobs.AwaitJobs first"); got != 1 {
 			t.Errorf("%d warnings, want 1", got)
 		}
 	})

@@ -19,7 +19,7 @@ type route struct {
 	*clustertest.Cluster
 	to   cluster.Target
 	opts []cluster.HandleOption
-	logs logBuffer
+	logs natstest.Transcript
 	ran  journal
 }
 

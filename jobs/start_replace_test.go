@@ -137,7 +137,7 @@ func TestReplaceFailedRefusesAndWarns(t *testing.T) {
 			}
 			r.Advance(time.Minute)
 		}
-		if got := r.logs.count("jobs.ReplaceFailed"); got != 2 || r.logs.count("suppressed=2") != 1 {
+		if got := r.logs.Count("jobs.ReplaceFailed"); got != 2 || r.logs.Count("suppressed=2") != 1 {
 			t.Errorf("%d warnings name the option, want one per minute", got)
 		}
 	})

@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -18,29 +16,11 @@ import (
 	"github.com/catga/catga-go/jobs"
 )
 
-// logBuffer collects the warnings of a node.
-type logBuffer struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (b *logBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.Write(p)
-}
-
-func (b *logBuffer) count(text string) int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return strings.Count(b.text.String(), text)
-}
-
 // joinWorker starts a node that runs h for each encode job and retries it quickly.
-func joinWorker[R any](t *testing.T, h func(context.Context, *cluster.Msg[encode]) (R, error)) (*cluster.Node, *logBuffer) {
+func joinWorker[R any](t *testing.T, h func(context.Context, *cluster.Msg[encode]) (R, error)) (*cluster.Node, *natstest.Transcript) {
 	t.Helper()
-	logs := &logBuffer{}
-	cfg := cluster.Config{Node: "n", Log: slog.New(slog.NewTextHandler(logs, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+	logs := &natstest.Transcript{}
+	cfg := cluster.Config{Node: "n", Log: logs.WarnLogger()}
 	return clustertest.New(t).Join(cfg, func(n *cluster.Node) {
 		jobs.Handle(n, h, cluster.Retry(cluster.RetryPolicy{Retries: 2, Min: 10 * time.Millisecond}))
 	}), logs
@@ -173,7 +153,7 @@ func TestUnstorableProgressDoesNotFailTheJob(t *testing.T) {
 				t.Errorf("%s: %v", id, err)
 			}
 		}
-		if got := logs.count("progress cannot be stored"); got != len(values) {
+		if got := logs.Count("progress cannot be stored"); got != len(values) {
 			t.Errorf("%d warnings", got)
 		}
 	})

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -69,24 +68,6 @@ func TestARewindDeliversAReplayedEventOnce(t *testing.T) {
 	}
 }
 
-// warningLog collects the warnings of several nodes.
-type warningLog struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (l *warningLog) Write(line []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(line)
-}
-
-func (l *warningLog) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
-}
-
 func TestMistakesWithSubscriptionsAreLogged(t *testing.T) {
 	t.Parallel()
 	type joinFunc = func(id, pattern string) *cluster.Node
@@ -121,7 +102,7 @@ func TestMistakesWithSubscriptionsAreLogged(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			natstest.Scenario(t)
 			t.Parallel()
-			nodes, log := clustertest.New(t), &warningLog{}
+			nodes, log := clustertest.New(t), &natstest.Transcript{}
 			c.do(t, nodes, func(id, pattern string) *cluster.Node {
 				cfg := cluster.Config{Node: id, Log: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))}
 				return nodes.Join(cfg, func(n *cluster.Node) { n.SubscribeRaw("audit", pattern, accept[cluster.Raw]) })

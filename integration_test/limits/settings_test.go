@@ -111,7 +111,7 @@ func TestLimitsOfServersAndAccounts(t *testing.T) {
 func TestJoinWarnsOfALimitThatItsConnectionHasExceeded(t *testing.T) {
 	nc := natstest.Dial(t, natstest.Start(t, natstest.ConfigText("max_sub_tokens: 8")).URL())
 	must(nc.SubscribeSync("1.2.3.4.5.6.7.8.9"))
-	var log logBuffer
+	var log natstest.Transcript
 	n := must(cluster.New(nc, cluster.Config{Cluster: "shop", Log: slog.New(slog.NewTextHandler(&log, nil))}))
 	defer n.Close()
 	if err := n.Join(t.Context()); err != nil || !strings.Contains(log.String(), "max_sub_tokens") {

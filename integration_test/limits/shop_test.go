@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/jobs"
 	"github.com/catga/catga-go/state"
 )
@@ -42,27 +42,10 @@ type named interface {
 
 var stores = []string{"accounts", "carts", "stock"}
 
-type logBuffer struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (b *logBuffer) Write(line []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.Write(line)
-}
-
-func (b *logBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.String()
-}
-
 // shop is a node that uses every stream and every kind of consumer.
 type shop struct {
 	*cluster.Node
-	log     logBuffer
+	log     natstest.Transcript
 	handled chan string
 }
 

@@ -134,7 +134,7 @@ func TestCancelOfAStartBehindAFullQueue(t *testing.T) {
 		large := archived{strings.Repeat("x", 100_000)}
 		natstest.Eventually(t, "the stream is full", func() bool { return errors.Is(n.Send(ctx, cluster.Any(), large), cluster.ErrFull) })
 		s.send(t, n, true, cluster.Any(), large)
-		s.log.await(t, "cannot send committed messages")
+		s.log.Await(t, "cannot send committed messages")
 		db.commit(t, func(tx *sql.Tx) error {
 			return errors.Join(s.dbs[n].StartJob(ctx, tx, "job", cluster.Any(), archived{}), s.dbs[n].CancelJob(ctx, tx, "job"))
 		})

@@ -63,13 +63,13 @@ func TestServicesShareAnInbox(t *testing.T) {
 			{"earlier release", []delivery{billOnce, billing}, nil, 2},
 		} {
 			ran = nil
-			before := s.log.count("sqltx.OnceAs")
+			before := s.log.Count("sqltx.OnceAs")
 			for _, d := range c.deliveries {
 				if err := d.handler(t.Context(), &cluster.Msg[placed]{ID: c.id, Key: d.key, Body: placed{d.order}}); err != nil {
 					t.Fatal(c.id, err)
 				}
 			}
-			if warnings := s.log.count("sqltx.OnceAs") - before; !slices.Equal(ran, c.ran) || warnings != c.warnings {
+			if warnings := s.log.Count("sqltx.OnceAs") - before; !slices.Equal(ran, c.ran) || warnings != c.warnings {
 				t.Errorf("%s: ran %v with %d warnings, want %v with %d", c.id, ran, warnings, c.ran, c.warnings)
 			}
 			if db.number(t, "SELECT count(*) FROM catga_inbox WHERE id = "+inboxID(db, c.id)) != 1 {

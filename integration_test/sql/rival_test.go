@@ -28,9 +28,9 @@ func TestTwoClustersNameEachOther(t *testing.T) {
 		// A rollback looks like a stolen row, so the relays do not wait for their periodic check.
 		first.send(t, a, false, cluster.Any(), placed{})
 		second.send(t, b, false, cluster.Any(), placed{})
-		first.log.await(t, `other="shop/b (sqltx.main, pid `)
-		second.log.await(t, `other="shop/a (sqltx.main, pid `)
-		first.log.await(t, rivalWarning)
+		first.log.Await(t, `other="shop/b (sqltx.main, pid `)
+		second.log.Await(t, `other="shop/a (sqltx.main, pid `)
+		first.log.Await(t, rivalWarning)
 	})
 }
 
@@ -53,7 +53,7 @@ func TestSuccessorIsNoRival(t *testing.T) {
 			expectOrders(t, got, order)
 		}
 		db.awaitRelayed(t)
-		if s.log.count(rivalWarning) > 0 {
+		if s.log.Count(rivalWarning) > 0 {
 			t.Error("a predecessor counts as a rival")
 		}
 	})

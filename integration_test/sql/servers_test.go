@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/catga/catga-go/internal/natstest"
 	_ "github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib"
 	_ "github.com/mattn/go-sqlite3"
@@ -24,7 +25,7 @@ type server struct {
 	args                      []string
 	kill                      syscall.Signal // ends it like a crash
 	cmd                       *exec.Cmd
-	log                       logBuffer
+	log                       natstest.Transcript
 }
 
 // shared has the servers that tests share, one for each kind. endServers ends them.

@@ -179,7 +179,7 @@ func TestStrandedMessagesAreReported(t *testing.T) {
 			member := s.join(t, "member", handlePlaced(nil))
 			s.createTables(t)
 			pool, txPool, statement := c.setUp(t, s.db)
-			var log logBuffer
+			var log natstest.Transcript
 			observer, err := cluster.New(member.Conn(), cluster.Config{Cluster: "shop", Log: slog.New(slog.NewTextHandler(&log, nil))})
 			if err != nil {
 				t.Fatal(err)
@@ -190,7 +190,7 @@ func TestStrandedMessagesAreReported(t *testing.T) {
 				t.Fatal(err)
 			}
 			sendAfter(t, txPool, statement, db, 1)
-			log.await(t, c.want)
+			log.Await(t, c.want)
 		})
 	}
 }
@@ -232,13 +232,13 @@ func TestUnsendableRowsAreSetAside(t *testing.T) {
 		}
 		expectOrders(t, got, 0, 1, 2, 3)
 		kept := db.number(t, "SELECT count(*) FROM catga_outbox WHERE subject = 'unsendable:"+packed[0].Subject+"'")
-		if reported := s.log.count("a committed message can never be sent"); kept != 3 || reported != 3 {
+		if reported := s.log.Count("a committed message can never be sent"); kept != 3 || reported != 3 {
 			t.Errorf("%d rows were kept and %d reported, want 3 and 3", kept, reported)
 		}
 		if err := n.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		s.join(t, "successor", nil)
-		s.log.await(t, "catga_outbox contains messages that can never be sent")
+		s.log.Await(t, "catga_outbox contains messages that can never be sent")
 	})
 }

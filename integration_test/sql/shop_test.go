@@ -10,8 +10,6 @@ import (
 	"context"
 	"io"
 	"log/slog"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -35,7 +33,7 @@ type shop struct {
 	url      string
 	maxBytes int64
 	dbs      map[*cluster.Node]*sqltx.DB
-	log      logBuffer // of all nodes
+	log      natstest.Transcript // of all nodes
 }
 
 func newShop(t *testing.T, db *database, url string) *shop {
@@ -100,31 +98,6 @@ func handlePlaced(to chan<- *cluster.Msg[placed]) func(*cluster.Node, *sqltx.DB)
 			return nil
 		})
 	}
-}
-
-// logBuffer collects log output.
-type logBuffer struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (l *logBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-func (l *logBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
-}
-
-func (l *logBuffer) count(text string) int { return strings.Count(l.String(), text) }
-
-func (l *logBuffer) await(t *testing.T, text string) {
-	t.Helper()
-	natstest.Eventually(t, "the log contains: "+text, func() bool { return l.count(text) > 0 })
 }
 
 // expectOrders fails unless the given orders arrive next, in that sequence.

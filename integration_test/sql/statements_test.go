@@ -18,7 +18,7 @@ func newCountingDatabase(t *testing.T) (_ *database, count func() int) {
 	db := newPostgresDatabase(t)
 	_, name, _ := strings.Cut(db.Name, "dbname=")
 	return opened(t, source{db.source.Driver, db.Name + " log_statement=all"}), func() int {
-		return db.server.log.count("[" + name + "] LOG:")
+		return db.server.log.Count("[" + name + "] LOG:")
 	}
 }
 

@@ -69,7 +69,7 @@ type Server struct {
 
 	mu   sync.Mutex
 	cmd  *exec.Cmd
-	log  *logBuffer
+	log  *Transcript
 	done chan struct{} // closed when the process has ended
 }
 
@@ -217,7 +217,7 @@ func (s *Server) RestartEmpty(t testing.TB) {
 func (s *Server) start(t testing.TB) {
 	t.Helper()
 	cmd := exec.Command(s.bin, s.args...)
-	log := &logBuffer{}
+	log := &Transcript{}
 	cmd.Stdout, cmd.Stderr = log, log
 	EndWithTest(cmd)
 	if err := cmd.Start(); err != nil {
@@ -350,25 +350,4 @@ func (c *Cluster) URL() string {
 		urls = append(urls, s.URL())
 	}
 	return strings.Join(urls, ",")
-}
-
-// logBuffer keeps the output of a server.
-type logBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (b *logBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *logBuffer) String() string {
-	if b == nil {
-		return ""
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
 }

@@ -2,13 +2,15 @@ package natstest
 
 import (
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 )
 
-// Transcript collects the lines in which a test and its handlers report what they observe. It is safe for concurrent use.
+// Transcript collects log output, or the lines in which a test and its handlers report what they observe.
+// It is safe for concurrent use.
 type Transcript struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -23,6 +25,27 @@ func (tr *Transcript) Write(p []byte) (int, error) {
 
 // Println appends a line, formatted as by fmt.Println.
 func (tr *Transcript) Println(values ...any) { fmt.Fprintln(tr, values...) }
+
+// WarnLogger returns a logger that appends warnings and errors to the transcript.
+func (tr *Transcript) WarnLogger() *slog.Logger {
+	return slog.New(slog.NewTextHandler(tr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+}
+
+// String returns everything that has been written so far.
+func (tr *Transcript) String() string {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return tr.text.String()
+}
+
+// Count returns how often text occurs in the transcript.
+func (tr *Transcript) Count(text string) int { return strings.Count(tr.String(), text) }
+
+// Await waits until the transcript contains text, as [Eventually] does.
+func (tr *Transcript) Await(t testing.TB, text string) {
+	t.Helper()
+	Eventually(t, "the log contains: "+text, func() bool { return tr.Count(text) > 0 })
+}
 
 // Want fails the test unless the transcript consists of the given lines.
 func (tr *Transcript) Want(t testing.TB, want ...string) {
@@ -43,7 +66,5 @@ func (tr *Transcript) WantInAnyOrder(t testing.TB, want ...string) {
 }
 
 func (tr *Transcript) lines() []string {
-	tr.mu.Lock()
-	defer tr.mu.Unlock()
-	return strings.Split(strings.TrimSpace(tr.text.String()), "\n")
+	return strings.Split(strings.TrimSpace(tr.String()), "\n")
 }
