@@ -9,8 +9,8 @@
 //	go test -tags long ./integration_test/loss -v -timeout 0 -run Jobs -for 5m -servers 3
 //	go test -tags long ./integration_test/loss -v -timeout 0 -run NothingIsLost -keyed -messages 1000000 -rate 3000
 //
-// world_test.go starts the servers and the processes, node_test.go is their program, and faults_test.go breaks them. The
-// other files are the workloads.
+// world_test.go starts the servers and the processes, node_test.go is their program, and faults_test.go breaks them.
+// members_test.go checks Watch and View in every run. The other files are the workloads.
 //
 // The servers sync their files as nats-server does by default. A killed process loses nothing that it has written; only a
 // power cut would.

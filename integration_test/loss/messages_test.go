@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -51,6 +50,8 @@ func TestNothingIsLost(t *testing.T) {
 	if len(h.sends) < *messages {
 		t.Errorf("only %d messages were sent", len(h.sends))
 	}
+	w.checkMemberEvents()
+	w.checkViews()
 }
 
 // read returns what the processes have written down, and the dead letters.
@@ -59,10 +60,10 @@ func (w *world) read(observer *cluster.Node) *history {
 	for _, n := range w.nodes {
 		h.there[n.id] = n.firstJoin.Load()
 	}
-	files, err := os.ReadDir(w.dir)
+	files, err := filepath.Glob(filepath.Join(w.dir, "messages-*"))
 	w.must(err)
 	for _, file := range files {
-		w.must(h.read(filepath.Join(w.dir, file.Name())))
+		w.must(h.read(file))
 	}
 	ctx, cancel := context.WithTimeout(w.t.Context(), formed)
 	defer cancel()

@@ -71,6 +71,9 @@ func runNode(s nodeSpec) error {
 		return err
 	}
 	natstest.Report(report{Joined: time.Now().UnixNano()})
+	go recordMemberEvents(n, s)
+	go recordViews(n, s)
+
 	sending, stopSending := context.WithCancel(context.Background())
 	snd := &sender{n: n, spec: s}
 	defer snd.wg.Wait() // The sends return when the node closes, and record their outcomes.

@@ -190,6 +190,8 @@ func (w *world) runWorkloads(workloads ...workload) {
 	for _, verify := range checks {
 		verify()
 	}
+	w.checkMemberEvents()
+	w.checkViews()
 	w.checkNodes()
 }
 
