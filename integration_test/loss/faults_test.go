@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
@@ -31,6 +32,22 @@ func (w *world) injectFaults(limit time.Duration, done func() bool) {
 	w.awaitNodes("all nodes are back", (*node).isUp)
 }
 
+// evictNode pauses a node until it is declared dead, and fails the test if that does not happen. The random faults cannot
+// ensure it, because a long pause is rare, and other faults can delay the failure detector until the pause is over.
+func (w *world) evictNode() {
+	random := rand.New(rand.NewPCG(natstest.Seed(), 2))
+	n := w.nodes[random.IntN(len(zones))] // The nodes of the working tree come first.
+
+	time.Sleep(time.Second) // The pause strikes work in progress.
+	w.note("paused until declared dead", n.id)
+	n.Pause()
+	w.wait(n.id+" is declared dead", formed, func() bool { return w.hasMemberEvent(cluster.Lost, n) })
+
+	time.Sleep(time.Second) // The other nodes take over its work.
+	n.Resume()
+	w.wait(n.id+" learns that it was declared dead", formed, func() bool { return w.hasMemberEvent(cluster.Evicted, n) })
+}
+
 type dice struct{ *rand.Rand }
 
 func (d dice) seconds(from, to float64) time.Duration {
@@ -49,8 +66,11 @@ func (w *world) breakNode(random dice) {
 		w.killNode(n, random.seconds(0, 1))
 	case which < 12:
 		w.pauseNode(n, "paused briefly", random.seconds(0.3, 2))
+	case which < 13:
+		w.pauseNode(n, "paused within its lease", random.seconds(7, 9))
 	case which < 14:
-		w.pauseNode(n, "paused for long", random.seconds(7, 9))
+		// A hung node is declared dead after about 2 s of probes and its lease of 12 s.
+		w.pauseNode(n, "paused beyond its lease", random.seconds(16, 20))
 	case which < 20:
 		w.note("left", n.id)
 		n.busy = true

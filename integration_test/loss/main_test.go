@@ -26,6 +26,7 @@ import (
 
 var (
 	servers = flag.Int("servers", 1, "the number of NATS servers, 1 or 3")
+	evict   = flag.Bool("evict", false, "whether a live process must be declared dead before the random faults begin")
 	logs    = flag.String("logs", "", "a directory for the logs of the nodes, and for the journals of a failed test")
 
 	messages = flag.Int("messages", 2000, "how many messages TestNothingIsLost sends")
@@ -38,7 +39,7 @@ var (
 
 func TestMain(m *testing.M) {
 	natstest.AsRole(runNode)
-	natstest.Long(map[string]string{"messages": "30000", "for": "30s", "servers": "3", "release": "true"})
+	natstest.Long(map[string]string{"messages": "30000", "for": "30s", "servers": "3", "release": "true", "evict": "true"})
 	natstest.Main(m)
 }
 

@@ -24,6 +24,10 @@ const complaints = 20
 func TestNothingIsLost(t *testing.T) {
 	w := newWorld(t, "messages")
 	w.startNodes()
+	if *evict {
+		w.evictNode()
+		w.sent.Store(0) // The random faults get the full number of messages.
+	}
 	length := time.Duration(*messages / *rate) * time.Second
 	w.injectFaults(20*length+formed, func() bool { return int(w.sent.Load()) >= *messages })
 	for _, n := range w.nodes {

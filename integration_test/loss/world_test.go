@@ -184,6 +184,9 @@ func (w *world) runWorkloads(workloads ...workload) {
 	for _, start := range workloads {
 		checks = append(checks, start(ctx, w, func() bool { return loading.Err() == nil }))
 	}
+	if *evict {
+		w.evictNode()
+	}
 	w.after(*duration, stopLoad)
 	w.injectFaults(*duration+formed, func() bool { return loading.Err() != nil })
 	w.clients.Wait()
