@@ -117,7 +117,7 @@ func startEvents(ctx context.Context, w *world, active func() bool) (verify func
 	for name := range strings.FieldsSeq("key0 key1 key2 key3 key4 key5 key6 key7 free0 free1 later") {
 		w.clients.Go(func() { sent.Add(int64(publishEvents(ctx, shop, name, active))) })
 	}
-	w.after(*duration/2, func() { w.addNode("late").start() })
+	w.halfway = append(w.halfway, func() { w.addNode("late").start() })
 	return func() {
 		want := groupCount * int(sent.Load())
 		var v verdict

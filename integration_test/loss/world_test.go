@@ -43,6 +43,7 @@ type world struct {
 	begin    time.Time
 
 	agenda    []appointment
+	halfway   []func()  // runWorkloads calls them in the middle of the random faults
 	down      bool      // a server is not back yet
 	calmUntil time.Time // no server fails before then
 	faults    map[string]int
@@ -186,6 +187,9 @@ func (w *world) runWorkloads(workloads ...workload) {
 	}
 	if *evict {
 		w.evictNode()
+	}
+	for _, do := range w.halfway {
+		w.after(*duration/2, do)
 	}
 	w.after(*duration, stopLoad)
 	w.injectFaults(*duration+formed, func() bool { return loading.Err() != nil })
