@@ -3,13 +3,18 @@
 package rules
 
 import (
+	"errors"
 	"go/ast"
 	"go/build"
+	"go/importer"
 	"go/types"
+	"io"
 	"maps"
+	"os"
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -67,4 +72,22 @@ func linkedCode(t *testing.T) *typed {
 	}
 	checkedCode = code
 	return code
+}
+
+// exportData imports the given packages and their dependencies, as the compiler sees them.
+func exportData(t *testing.T, packages ...string) types.Importer {
+	t.Helper()
+	args := []string{"list", "-export", "-deps", "-f", "{{.ImportPath}}\t{{.Export}}"}
+	out := goCommand(t, append(args, packages...)...)
+	exports := map[string]string{}
+	for line := range strings.Lines(out) {
+		name, data, _ := strings.Cut(strings.TrimSpace(line), "\t")
+		exports[name] = data
+	}
+	return importer.ForCompiler(fset, "gc", func(p string) (io.ReadCloser, error) {
+		if exports[p] == "" {
+			return nil, errors.New("no export data of " + p)
+		}
+		return os.Open(exports[p])
+	})
 }

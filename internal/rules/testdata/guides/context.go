@@ -7,7 +7,10 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/embedded"
 )
 
 type (
@@ -58,6 +61,9 @@ var (
 	mux    http.Handler
 	node   *cluster.Node
 	prices map[string]Price
+
+	cfg        embedded.Config
+	yourServer nats.InProcessConnProvider
 
 	errInvalidAddress, errRateLimited error
 
