@@ -4,6 +4,7 @@ import (
 	"context"
 	"strconv"
 	"strings"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
@@ -23,8 +24,8 @@ func startEtcd(ctx context.Context, n int) (*side, error) {
 
 type etcdClient struct{ *etcd.Client }
 
-func dialEtcd(ctx context.Context, url string) (client, error) {
-	c, err := etcd.Dial(ctx, url)
+func dialEtcd(ctx context.Context, url string, lease time.Duration) (client, error) {
+	c, err := etcd.Dial(ctx, url, lease)
 	return etcdClient{c}, err
 }
 

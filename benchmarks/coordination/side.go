@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
+	"github.com/catga/catga-go/benchmarks/internal/etcd"
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/state"
 )
@@ -14,6 +16,10 @@ import (
 const (
 	ourName   = "catga"
 	theirName = "etcd"
+
+	// The lease of a node is also the TTL of an etcd session.
+	defaultLease = etcd.SessionTTL
+	shortLease   = 4 * time.Second
 )
 
 // client is one connection with its own membership or session.
@@ -41,11 +47,11 @@ type side struct {
 	dialed  int
 }
 
-func dial(ctx context.Context, name, url, id string) (client, error) {
+func dial(ctx context.Context, name, url, id string, lease time.Duration) (client, error) {
 	if name == theirName {
-		return dialEtcd(ctx, url)
+		return dialEtcd(ctx, url, lease)
 	}
-	return dialCatga(ctx, url, id)
+	return dialCatga(ctx, url, id, lease)
 }
 
 // connect returns n clients, which are spread over the servers.
@@ -60,7 +66,7 @@ func (s *side) connect(ctx context.Context, n int) ([]client, error) {
 
 func (s *side) addClient(ctx context.Context, url string) error {
 	s.dialed++
-	c, err := dial(ctx, s.name, url, fmt.Sprint("n", s.dialed))
+	c, err := dial(ctx, s.name, url, fmt.Sprint("n", s.dialed), defaultLease)
 	if err == nil {
 		s.clients = append(s.clients, c)
 	}
@@ -108,13 +114,13 @@ type catgaClient struct {
 	store *state.Store[int]
 }
 
-func dialCatga(ctx context.Context, url, id string) (client, error) {
+func dialCatga(ctx context.Context, url, id string, lease time.Duration) (client, error) {
 	nc, err := cluster.Dial(ctx, url)
 	if err != nil {
 		return nil, err
 	}
 	var c catgaClient
-	if c.node, err = cluster.New(nc, cluster.Config{Cluster: "bench", Node: id}); err != nil {
+	if c.node, err = cluster.New(nc, cluster.Config{Cluster: "bench", Node: id, Lease: lease}); err != nil {
 		nc.Close()
 		return nil, err
 	}

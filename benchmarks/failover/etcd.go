@@ -26,7 +26,7 @@ func runCandidate(ctx context.Context, in *json.Decoder, out *json.Encoder) erro
 	if err := in.Decode(&cfg); err != nil {
 		return err
 	}
-	c, err := etcd.Dial(ctx, cfg.URL)
+	c, err := etcd.Dial(ctx, cfg.URL, etcd.SessionTTL)
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func measureNextWrite(ctx context.Context, servers *etcd.Servers) (time.Duration
 	}
 	var clients []*etcd.Client
 	for _, url := range servers.URLs {
-		c, err := etcd.Dial(ctx, url)
+		c, err := etcd.Dial(ctx, url, etcd.SessionTTL)
 		if err != nil {
 			return 0, err
 		}

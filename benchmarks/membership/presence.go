@@ -102,7 +102,7 @@ func (r *presenceRun) compareChanges(ctx context.Context) error {
 
 	dialOurs := func(ctx context.Context, server int) (directory, error) { return r.join(ctx, server) }
 	dialTheirs := func(ctx context.Context, server int) (directory, error) {
-		c, err := etcd.Dial(ctx, peer.URLs[server%len(peer.URLs)])
+		c, err := etcd.Dial(ctx, peer.URLs[server%len(peer.URLs)], etcd.SessionTTL)
 		return etcdDirectory{c}, err
 	}
 

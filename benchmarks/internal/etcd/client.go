@@ -25,8 +25,8 @@ type Client struct {
 	Session *concurrency.Session
 }
 
-// Dial connects to a server. It returns once that server has granted a session.
-func Dial(ctx context.Context, url string) (*Client, error) {
+// Dial connects to a server. It returns once that server has granted a session, whose TTL is in whole seconds.
+func Dial(ctx context.Context, url string, ttl time.Duration) (*Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	if err := awaitPort(ctx, url); err != nil { // Otherwise gRPC would add its backoff of a second.
@@ -36,7 +36,7 @@ func Dial(ctx context.Context, url string) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	lease, err := c.Grant(ctx, int64(SessionTTL.Seconds()))
+	lease, err := c.Grant(ctx, int64(ttl.Seconds()))
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
