@@ -15,6 +15,7 @@ const (
 	caseForm        = "form"
 	caseJoin        = "join_seen_by_all"
 	caseCrash       = "crash_seen_by_all"
+	caseNotice      = "hang_noticed_by_all"
 	caseHang        = "hang_seen_by_all"
 	caseFalseDeaths = "false_deaths"
 )
@@ -27,7 +28,7 @@ func (r *run) measureCases(sides []side) error {
 	if err := r.compare(caseForm, sides, side.form); err != nil {
 		return err
 	}
-	if slices.ContainsFunc([]string{caseJoin, caseCrash, caseHang}, r.opts.Wants) {
+	if slices.ContainsFunc([]string{caseJoin, caseCrash, caseNotice, caseHang}, r.opts.Wants) {
 		for _, s := range sides {
 			defer s.close()
 			if err := s.start(r.ctx); err != nil {
@@ -39,6 +40,9 @@ func (r *run) measureCases(sides []side) error {
 		return err
 	}
 	if err := r.compare(caseCrash, sides, side.crash); err != nil {
+		return err
+	}
+	if err := r.compare(caseNotice, sides, side.noticeHang); err != nil {
 		return err
 	}
 	if err := r.compare(caseHang, sides, side.hang); err != nil {

@@ -166,6 +166,45 @@ func (o *ours) crash(ctx context.Context, rounds int) (m measured, err error) {
 	return m, nil
 }
 
+func (o *ours) noticeHang(ctx context.Context, rounds int) (m measured, err error) {
+	for range rounds {
+		took, err := o.noticeOneHang(ctx)
+		if err != nil {
+			return m, err
+		}
+		m.samples = append(m.samples, took)
+	}
+	m.note = "SIGSTOP of a process, until it is Unready"
+	return m, nil
+}
+
+func (o *ours) noticeOneHang(ctx context.Context) (float64, error) {
+	id := o.name("u")
+	s, err := o.begin(ctx, id)
+	if err != nil {
+		return 0, err
+	}
+	defer s.kill()
+	o.deaths.expect(id)
+
+	noticed := o.crowd.watch(ctx, func(_ *member, v kvregistry.View) bool {
+		m, _ := v.Member(id)
+		return m.Unready
+	})
+	start := time.Now()
+	if err := s.proc.Stop(); err != nil {
+		return 0, err
+	}
+	took, err := noticed.since(start)
+	if err != nil {
+		return 0, err
+	}
+
+	// The next sample must not begin with a suspect in the cluster.
+	s.kill()
+	return took, o.gone(ctx, s).seen()
+}
+
 func (o *ours) hang(ctx context.Context, rounds int) (m measured, err error) {
 	id := o.name("h")
 	s, err := o.begin(ctx, id)

@@ -17,6 +17,9 @@ type side interface {
 	start(ctx context.Context) error
 	join(ctx context.Context, rounds int) (measured, error)
 	crash(ctx context.Context, rounds int) (measured, error)
+	// noticeHang measures until all members tell their programs to avoid a suspended process.
+	noticeHang(ctx context.Context, rounds int) (measured, error)
+	// hang measures until all members see a suspended process as dead.
 	hang(ctx context.Context, rounds int) (measured, error)
 	// falseDeaths returns the number of live members that were declared dead.
 	falseDeaths() int

@@ -22,7 +22,7 @@ const (
 	mostPeers = 50
 )
 
-var memberCases = []string{caseForm, caseJoin, caseCrash, caseHang, caseFalseDeaths}
+var memberCases = []string{caseForm, caseJoin, caseCrash, caseNotice, caseHang, caseFalseDeaths}
 
 // Suite measures membership.
 type Suite struct {

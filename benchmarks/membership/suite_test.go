@@ -46,7 +46,7 @@ func lines(t *testing.T, ctx context.Context, opts bench.Options, args ...string
 
 func TestSuiteMeasures(t *testing.T) {
 	// least is the smallest figure of each case that can be true.
-	least := map[any]float64{caseForm: 0.001, caseJoin: 0.0001, caseCrash: 0.0001, caseHang: 3, caseFalseDeaths: 0}
+	least := map[any]float64{caseForm: 0.001, caseJoin: 0.0001, caseCrash: 0.0001, caseNotice: 0.5, caseHang: 3, caseFalseDeaths: 0}
 	all, err := lines(t, t.Context(), bench.Options{Rounds: 1, Cases: memberCases}, "-nodes", "5")
 	if err != nil || len(all) != len(least) {
 		t.Fatalf("%d results: %v", len(all), err)

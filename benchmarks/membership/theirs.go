@@ -188,6 +188,11 @@ func (t *theirs) crash(ctx context.Context, rounds int) (m measured, err error) 
 	return m, nil
 }
 
+// noticeHang equals hang, because memberlist has no event for a suspected member.
+func (t *theirs) noticeHang(ctx context.Context, rounds int) (measured, error) {
+	return t.hang(ctx, rounds)
+}
+
 func (t *theirs) hang(ctx context.Context, rounds int) (m measured, err error) {
 	name := t.name("h")
 	s, err := t.begin(ctx, name)
