@@ -1,6 +1,7 @@
 package kvregistry
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -91,4 +92,21 @@ func TestBrokenLifelineIsReplacedBeforeTheNextHeartbeat(t *testing.T) {
 	if took := time.Since(restarted); took >= schema.HeartbeatInterval {
 		t.Errorf("that has taken %v", took)
 	}
+}
+
+func TestSlowLifelineLeavesTimeForJoin(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), probeTimeout/2)
+		defer cancel()
+		r, err := New(natstest.Memory(t).Dial(t), Config{Cluster: "test", Node: "a"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Close()
+
+		r.startProof.Do(func() { r.prober.expectLifeline(true) }) // Its login never finishes.
+		if err := r.Join(ctx); err != nil {
+			t.Errorf("Join() = %v, want nil", err)
+		}
+	})
 }
