@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/natsio/resolve"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
@@ -76,4 +77,27 @@ func TestChooseFirstServer(t *testing.T) {
 			t.Errorf("chooseFirstServer(%+v) = %q, want %q", c, got, c.want)
 		}
 	}
+}
+
+func TestForcedReconnectResolvesTheNextServerFirst(t *testing.T) {
+	var dns natstest.NameServer
+	dns.Set("a.test", "127.0.0.1")
+	dns.Set("b.test", "127.0.0.2")
+	_, _ = dns.Resolver().LookupHost(t.Context(), "a.test") // Package net must create its global channels outside the bubble.
+
+	natstest.Bubble(t, func(t *testing.T) {
+		o := nats.GetDefaultOptions()
+		o.Servers = []string{"a.test:1", "b.test:1"}
+		d := installDialer(t.Context(), &o, &resolve.Resolver{Base: dns.Resolver()})
+		d.lastHost.Store(&o.Servers[0])
+		d.current.Store(&socket{phase: established})
+
+		pool := []nats.Server{{URL: &url.URL{Host: o.Servers[0]}}, {URL: &url.URL{Host: o.Servers[1]}}}
+		next, delay := o.ReconnectToServerCB(pool, nats.ServerInfo{})
+		time.Sleep(delay)
+
+		if _, err := d.listAddrs(o.Servers[1]); next != &pool[1] || err != nil {
+			t.Errorf("the next server is %v, and the lookup of b.test = %v, want b.test and no error", next, err)
+		}
+	})
 }
