@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio"
 )
 
 const maxNodeHistories = 100 // in larger clusters, History needs a service to return per-node series
@@ -44,7 +45,7 @@ func (i *Inspector) workByNode(ctx context.Context) (map[string]map[string]KindO
 	if err != nil {
 		return nil, nil, err
 	}
-	o, err := i.node.Overview(ctx)
+	o, err := i.node.Overview(natsio.FailFast(ctx))
 	if err != nil {
 		return nil, nil, i.toProblem(err)
 	}
@@ -124,7 +125,7 @@ func (i *Inspector) Kind(ctx context.Context, name string) (*KindDetail, error) 
 // if service is empty, for all nodes provided that there are at most 100.
 func (i *Inspector) History(ctx context.Context, service string) (*History, error) {
 	members := i.node.View().Members
-	all, err := i.node.History(ctx)
+	all, err := i.node.History(natsio.FailFast(ctx))
 	if err != nil {
 		return nil, i.toProblem(err)
 	}
