@@ -3,6 +3,7 @@ package kvregistry
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -108,5 +109,21 @@ func TestSlowLifelineLeavesTimeForJoin(t *testing.T) {
 		if err := r.Join(ctx); err != nil {
 			t.Errorf("Join() = %v, want nil", err)
 		}
+	})
+}
+
+func TestLifelineFollowsItsNodeAwayFromASeparatedServer(t *testing.T) {
+	natstest.Slow(t)
+	t.Parallel()
+	c := natstest.StartPartitionable(t, 3, natstest.Account())
+	r := joinOverTCP(t, c.URL(), "a")
+	separated := r.nc.ConnectedServerId()
+	own := slices.IndexFunc(c.Servers, func(s *natstest.Server) bool { return s.Name() == r.nc.ConnectedServerName() })
+	defer c.Partition(c.Servers[own], false)()
+
+	natstest.Eventually(t, "the node has moved", func() bool { return r.nc.Stats().Reconnects > 0 })
+	natstest.Eventually(t, "the lifeline leads to another server", func() bool {
+		line := r.prober.lifeline.Load()
+		return line != nil && line.Server != separated
 	})
 }
