@@ -45,7 +45,7 @@ func (s *Server) System(ctx context.Context) (*nats.Conn, error) {
 	case s.lifetime.Err() != nil:
 		return nil, fmt.Errorf("embedded: system: %w", ErrClosed)
 	case s.inst != nil && s.inst.Spec.IsClustered():
-		return s.inst.ConnectSystem(ctx)
+		return s.inst.ConnectSystem(ctx, nats.NoReconnect())
 	case s.inst != nil || s.conn.ConnectedClusterName() == "":
 		return nil, fmt.Errorf("embedded: system: %w", ErrNotClustered)
 	case !hasSystemAccess(ctx, s.conn):

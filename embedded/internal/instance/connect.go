@@ -28,13 +28,9 @@ func (i *Instance) InProcess() nats.Option {
 // Connect opens a connection to the account of the clients.
 func (i *Instance) Connect() (*nats.Conn, error) { return nats.Connect("", i.InProcess()) }
 
-// ConnectSystem opens a connection to the system account of a clustered server. It does not reconnect.
-func (i *Instance) ConnectSystem(ctx context.Context) (*nats.Conn, error) {
-	return i.dialSystem(ctx, nats.NoReconnect())
-}
-
-// dialSystem is like ConnectSystem, but reconnects by default, because nats-server drops the connections of a starved process.
-func (i *Instance) dialSystem(ctx context.Context, opts ...nats.Option) (*nats.Conn, error) {
+// ConnectSystem opens a connection to the system account of a clustered server. It reconnects by default, because nats-server
+// drops the connections of a starved process.
+func (i *Instance) ConnectSystem(ctx context.Context, opts ...nats.Option) (*nats.Conn, error) {
 	return natsconn.Connect(ctx, "", append(opts, nats.InProcessServer(i), nats.UserInfo(i.system.user, i.system.password))...)
 }
 

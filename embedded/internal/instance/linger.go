@@ -39,7 +39,7 @@ type stopWatcher struct {
 
 // WatchStops lets a clustered server linger when it stops. Call it at most once.
 func (i *Instance) WatchStops(ctx context.Context) error {
-	sys, err := i.dialSystem(ctx)
+	sys, err := i.ConnectSystem(ctx)
 	if err != nil {
 		return err
 	}

@@ -106,7 +106,7 @@ func (i *Instance) findServerWithData(ctx context.Context) (name string, err err
 		return "", err
 	}
 	defer func() { err = errors.Join(err, scout.Stop()) }()
-	sys, err := scout.dialSystem(ctx)
+	sys, err := scout.ConnectSystem(ctx)
 	if err != nil {
 		return "", ExplainConnectError(ctx, err)
 	}
