@@ -29,6 +29,10 @@ const verifiedVersions = "2.15.3 2.15.4"
 //	(rollback)                                                    as slowly as with a stock server.
 //	isolation  the private fields at each withdrawal and, unless  The server stays in its cluster, and logs the
 //	           Verified, that a dial of a route is held           error "cannot withdraw".
+//	isolation  unless Verified, the private fields at each start  The warning "cannot suspend elections". A server
+//	(campaign) of a clustered server                              that rejoins can depose healthy leaders.
+//	resolver   the private field routeResolver, at each start     Start logs "routes cannot reconnect while DNS is
+//	           of a clustered server                              down".
 //	timers     the values of the variables, before they are set   Start logs "cannot set the election timeout".
 //	routegate  a route without a greeting makes it greet all      The warning "admitted a server without checking"
 //	           peers

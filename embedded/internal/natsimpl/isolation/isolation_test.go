@@ -101,3 +101,24 @@ func TestIsolationIsConfirmedOnlyIfItHoldsTheDials(t *testing.T) {
 		})
 	}
 }
+
+func TestCampaignsCanBeSuspendedOnlyIfTheRaftNodesAreFound(t *testing.T) {
+	natstest.Scenario(t)
+	srv, err := server.NewServer(&server.Options{
+		ServerName: "a", Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true, JetStream: true, StoreDir: t.TempDir(),
+		Cluster: server.ClusterOpts{Name: "pair", Host: "127.0.0.1", Port: server.RANDOM_PORT},
+		Routes:  server.RoutesFromStr("nats-route://127.0.0.1:0"), // JetStream needs a route, and this one leads nowhere.
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if CanSuspendCampaigns(srv) {
+		t.Error("CanSuspendCampaigns() = true without a Raft node, want false")
+	}
+
+	srv.Start()
+	defer srv.Shutdown()
+	if !CanSuspendCampaigns(srv) {
+		t.Error("CanSuspendCampaigns() = false after the start, want true")
+	}
+}
