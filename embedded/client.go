@@ -18,6 +18,7 @@ import (
 	"github.com/catga/catga-go/embedded/internal/peering"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/natsconn"
 )
 
 // This file connects a copy that runs no server to the servers in Cluster.Peers.
@@ -108,6 +109,7 @@ func (c *client) dial(ctx context.Context, found peering.Discovery) (_ *Server, 
 	defer cancel()
 	s := newServer(nil, "", c.opts)
 	s.client = c
+	s.extras = natsconn.Extras{Names: c.spec.Names, Token: c.set.Token, OldToken: c.set.OldToken}
 	s.conn, err = s.openConn(ctx, nil)
 	switch {
 	case err == nil:

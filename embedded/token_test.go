@@ -79,3 +79,19 @@ func TestClusterWithTwoTokens(t *testing.T) {
 		t.Errorf("a client with the old token cannot write: %v", err)
 	}
 }
+
+// Package redis connects its clients in this way.
+func TestClientWithAURLTriesTheOldTokenOnlyBesideTheNewOne(t *testing.T) {
+	natstest.Scenario(t)
+	url := start(t, Config{Addr: "127.0.0.1:0", Token: "old"}).ClientURL()
+	cfg := Config{Token: "new", OldToken: "old"}
+
+	_, err := DialOrStart(t.Context(), url, cfg, nats.Token("unrelated"))
+	wantError(t, err, nats.ErrAuthorization, "check the login")
+
+	client := must(DialOrStart(t.Context(), url, cfg, nats.Token("new")))
+	defer client.Close()
+	if _, err := client.Dial(t.Context()); err != nil {
+		t.Errorf("Dial() = %v, want nil", err)
+	}
+}

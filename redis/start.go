@@ -52,6 +52,7 @@ func (s *Server) Close() error {
 // By default, cfg.Addr and Cluster.Addr are free ports on the interface through which this machine reaches Redis, and
 // cfg.Token and Cluster.Secret are a random password that is stored in Redis. Anyone who can read Redis can then
 // connect to NATS. Set Token and Secret to keep the passwords out of Redis, and set both addresses behind a firewall.
+// While you rotate a Token, clients try cfg.OldToken too.
 //
 // DialOrStart waits for Redis and for a server until ctx is done, or for 20 seconds if ctx has no deadline. It waits
 // for the other servers of a new cluster as [embedded.Start] does. If address is empty, it behaves like

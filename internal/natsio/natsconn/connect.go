@@ -65,8 +65,10 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 
 // Extras holds the optional settings that nats.Options cannot express.
 type Extras struct {
-	Names    *resolve.Resolver // for a caller that has already looked up the servers
-	OldToken string            // is tried if a server refuses the token in the options
+	Names *resolve.Resolver // for a caller that has already looked up the servers
+
+	// OldToken is tried if the options have Token, and a server refuses it. A server with another login must not see it.
+	Token, OldToken string
 }
 
 // ConnectWith is like [Connect], with further settings.
@@ -110,7 +112,7 @@ func ConnectWith(ctx context.Context, extras Extras, urls string, opts ...nats.O
 	}
 
 	last := errors.New("no answer")
-	tokens := installTokens(&o, extras.OldToken)
+	tokens := installTokens(&o, extras.Token, extras.OldToken)
 	d := installDialer(ctx, &o, cmp.Or(extras.Names, new(resolve.Resolver)))
 	d.tokens = tokens
 	d.refreshNames()

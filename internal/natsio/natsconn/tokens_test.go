@@ -15,12 +15,12 @@ func TestConnectionTriesBothTokens(t *testing.T) {
 	port, url := freePort(t)
 	s := listen(t, server.Options{Port: port, Authorization: "old"})
 
-	_, err := ConnectWith(t.Context(), Extras{OldToken: "older"}, url, nats.Token("new"))
+	_, err := ConnectWith(t.Context(), Extras{Token: "new", OldToken: "older"}, url, nats.Token("new"))
 	if !errors.Is(err, nats.ErrAuthorization) {
 		t.Errorf("with two wrong tokens, got %v, want %v", err, nats.ErrAuthorization)
 	}
 
-	nc, err := ConnectWith(t.Context(), Extras{OldToken: "old"}, url, nats.Token("new"))
+	nc, err := ConnectWith(t.Context(), Extras{Token: "new", OldToken: "old"}, url, nats.Token("new"))
 	if err != nil {
 		t.Fatal(err)
 	}
