@@ -35,7 +35,8 @@ import (
 )
 
 // RecommendedElectionTimeout usually limits the stall after a crash to a second. It suits servers that are at most
-// 50 ms apart. Use a second or more if they often pause for half a second.
+// 50 ms apart. Use a second or more if they often pause for half a second, and keep the default for more than about 20
+// nodes with handlers, whose Raft groups could otherwise keep repeating their elections after a stall.
 const RecommendedElectionTimeout = 500 * time.Millisecond
 
 // SetElectionTimeout makes the NATS servers in this process start an election after they have not heard from a leader
