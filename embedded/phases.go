@@ -84,14 +84,15 @@ type facts struct {
 
 // memberFacts describes the running server. Each duration says for how long its condition has held, or is 0 if it does not.
 type memberFacts struct {
-	uptime        time.Duration
-	hasAllPeers   bool
-	hasLeader     bool
-	isVoter       bool
-	problems      string // those of its health check
-	storageAdvice string
-	refill        string // what it is waiting for before it may vote freely
-	obstacle      string // what phaseMeet or phaseProbe is waiting for
+	uptime          time.Duration
+	hasAllPeers     bool
+	hasLeader       bool
+	isVoter         bool
+	hasDroppedVoter bool   // while it replayed its log
+	problems        string // those of its health check
+	storageAdvice   string
+	refill          string // what it is waiting for before it may vote freely
+	obstacle        string // what phaseMeet or phaseProbe is waiting for
 
 	stalled        time.Duration
 	inStalemate    time.Duration
@@ -240,7 +241,7 @@ func afterRecover(f facts) step {
 
 func afterCatchUp(f facts) step {
 	switch m := f.member; {
-	case f.wantedTimeout != 0:
+	case f.wantedTimeout != 0, m.hasDroppedVoter:
 		return proceedTo(phaseRestart)
 	case !m.hasLeader:
 		return catchUpAgain(f, "the cluster has no leader")

@@ -44,7 +44,7 @@ func (tr tree) refresh(root, name string) {
 func (tr tree) writeTo(root string) {
 	for _, name := range slices.Sorted(maps.Keys(tr)) {
 		if tr[name].isDir {
-			must(0, os.Mkdir(filepath.Join(root, name), 0o700))
+			must(0, os.MkdirAll(filepath.Join(root, name), 0o700))
 		} else {
 			must(0, os.WriteFile(filepath.Join(root, name), []byte(tr[name].content), 0o600))
 		}

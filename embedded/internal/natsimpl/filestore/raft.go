@@ -7,6 +7,8 @@ import (
 	"io/fs"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/catga/catga-go/embedded/internal/natsimpl"
 )
 
 // checkGroup checks the directory of a Raft group, and adds it to the copy of its stream.
@@ -56,6 +58,20 @@ func (d blockDir) readGroupConfig() (server.FileStreamInfo, error) {
 // electsItself reports whether a list of several peers, which has no checksum, declares a group of one.
 func electsItself(peers []byte) bool {
 	return len(peers) >= 8 && binary.LittleEndian.Uint32(peers) < 2 && binary.LittleEndian.Uint32(peers[4:]) > 2
+}
+
+// ListVoters returns the IDs of the servers in the metadata group, or nil if they are unknown.
+func (s *Store) ListVoters() (ids []string) {
+	const headerSize, idSize = 8, 8
+	peers, err := s.readFile(groupsDir + "/" + natsimpl.MetaGroup + "/peers.idx")
+	if err != nil || !s.knowsFormat() {
+		return nil
+	}
+
+	for at := headerSize; at+idSize <= len(peers); at += idSize {
+		ids = append(ids, string(peers[at:at+idSize]))
+	}
+	return ids
 }
 
 // findSnapshot returns the file of the latest snapshot, which need not exist.
