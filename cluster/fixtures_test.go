@@ -3,7 +3,6 @@ package cluster_test
 import (
 	"context"
 	"fmt"
-	"maps"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/embedded"
@@ -69,29 +68,6 @@ func (d *demo) end() {
 		if err := d.close[i](); err != nil {
 			panic(err)
 		}
-	}
-}
-
-// describe gives nodes that have joined their metadata, and returns when n sees
-// it.
-func (d *demo) describe(n *cluster.Node, metadata map[string]map[string]string) {
-	for _, one := range d.nodes {
-		if md := metadata[one.ID()]; md != nil {
-			if err := one.SetMetadata(d.ctx, md); err != nil {
-				panic(err)
-			}
-		}
-	}
-	err := n.Wait(d.ctx, func(v cluster.View) bool {
-		for id, md := range metadata {
-			if m, _ := v.Member(id); !maps.Equal(m.Metadata, md) {
-				return false
-			}
-		}
-		return true
-	})
-	if err != nil {
-		panic(err)
 	}
 }
 

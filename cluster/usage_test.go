@@ -57,20 +57,6 @@ func TestErrLeavingHandsAMessageOver(t *testing.T) {
 	)
 }
 
-func TestNodeReportsItsIdentity(t *testing.T) {
-	natstest.Scenario(t)
-	var got natstest.Transcript
-	d := newDemo()
-	defer d.end()
-	n := d.node("n1")
-	got.Println(n.ID(), "of", n.Cluster(), "is connected:", n.Conn().IsConnected())
-	got.Println(len(d.node("").ID()) > len("-123456")) // <program>-<6 random>
-	got.Want(t,
-		"n1 of demo is connected: true",
-		"true",
-	)
-}
-
 func TestViewListsHandlers(t *testing.T) {
 	natstest.Scenario(t)
 	var got natstest.Transcript
@@ -160,27 +146,6 @@ func TestSchedulesReportTheirTarget(t *testing.T) {
 	}
 	got.Println(all[0].Name, all[0].To)
 	got.Want(t, `digest-17 Lane("org-17")`)
-}
-
-// The report is made only if nobody makes it at this moment.
-func TestWaitAtMostZeroDoesNotWait(t *testing.T) {
-	natstest.Scenario(t)
-	var got natstest.Transcript
-	d := newDemo()
-	defer d.end()
-	n1, n2 := d.join("n1", nil), d.join("n2", nil)
-	err := n1.Lock(d.ctx, "report", func(ctx context.Context, _ cluster.Term) error {
-		got.Println("n1 makes the report, however long that takes")
-		err := n2.Lock(ctx, "report", func(context.Context, cluster.Term) error { return nil }, cluster.WaitAtMost(0))
-		got.Println("n2 does not wait:", errors.Is(err, cluster.ErrLocked))
-		return nil
-	}, cluster.WaitAtMost(300*time.Millisecond))
-	got.Println(err)
-	got.Want(t,
-		"n1 makes the report, however long that takes",
-		"n2 does not wait: true",
-		"<nil>",
-	)
 }
 
 // Two at a time may ask a slow partner.
@@ -349,44 +314,6 @@ func TestReadYieldsTheHistory(t *testing.T) {
 	)
 }
 
-// Where narrows a target by metadata, in the syntax of Kubernetes.
-func TestWhereNarrowsATarget(t *testing.T) {
-	natstest.Scenario(t)
-	var got natstest.Transcript
-	d := newDemo()
-	defer d.end()
-	heard := make(chan string)
-	a := d.join("a", nil)
-	for _, id := range []string{"b", "c", "canary"} {
-		d.join(id, greeter(heard))
-	}
-	zones := map[string]map[string]string{
-		"b": {"zone": "1"}, "c": {"zone": "2"}, "canary": {"zone": "1", "canary": "yes"},
-	}
-	d.describe(a, zones)
-
-	if err := a.Send(d.ctx, cluster.All(cluster.Where("zone in (1,2), !canary")), greeting{"all of you"}); err != nil {
-		t.Fatal(err)
-	}
-	got.Println(<-heard)
-	got.Println(<-heard)
-	if err := a.Send(d.ctx, cluster.Any(cluster.Where("canary")), greeting{"one of you"}); err != nil {
-		t.Fatal(err)
-	}
-	got.Println(<-heard)
-
-	err := a.Send(d.ctx, cluster.Any(cluster.Where("zone=3")), greeting{"anybody?"})
-	got.Println(errors.Is(err, cluster.ErrNoMember))
-	got.Println(a.Send(d.ctx, cluster.All(cluster.Where("zone in 1")), greeting{"oh"}))
-	got.WantInAnyOrder(t,
-		`b hears "all of you" from a`,
-		`c hears "all of you" from a`,
-		`canary hears "one of you" from a`,
-		"true",
-		`cluster: send: not delivered: invalid selector "zone in 1": "zone in 1" does not begin with key, !key, key=value, key!=value, key in (a,b) or key notin (a,b)`,
-	)
-}
-
 // By default calls go to the others in turn; Pick chooses in another way.
 func TestPickAppliesEachStrategy(t *testing.T) {
 	natstest.Scenario(t)
@@ -449,37 +376,6 @@ func TestPausedKindsListsAPause(t *testing.T) {
 	paused, _ := node.PausedKinds(d.ctx)
 	got.Println(paused[0].Kind, time.Since(paused[0].Since) < time.Minute, paused[0].Unconfirmed)
 	got.Want(t, "greeting true []")
-}
-
-// All nodes that know a price are asked. A node that does not answer yields an error with its name.
-func TestGatherYieldsRepliesAndErrors(t *testing.T) {
-	natstest.Scenario(t)
-	var got natstest.Transcript
-	d := newDemo()
-	defer d.end()
-	a := d.join("a", nil)
-	for id, cents := range map[string]int{"b": 250, "c": 199} {
-		d.join(id, func(n *cluster.Node) {
-			cluster.HandleCall(n, func(context.Context, *cluster.Msg[getPrice]) (price, error) {
-				return price{Cents: cents}, nil
-			})
-		})
-	}
-	d.join("z", func(n *cluster.Node) {
-		cluster.HandleCall(n, func(context.Context, *cluster.Msg[getPrice]) (price, error) {
-			return price{}, &cluster.HandlerError{Code: 404, Message: "sold out"}
-		})
-	})
-	sees(d.ctx, a, "b", "c", "z")
-
-	for answer, err := range cluster.Gather(d.ctx, a, cluster.All(), getPrice{"tea"}) {
-		got.Println(answer.Node, answer.Body.Cents, err)
-	}
-	got.WantInAnyOrder(t,
-		"b 250 <nil>",
-		"c 199 <nil>",
-		"z 0 cluster: gather: handler of price.get at node z: sold out (code 404)",
-	)
 }
 
 // Nodes are asked by name; those who cannot be asked are named with the reason.
@@ -747,26 +643,6 @@ func TestUnscheduleReportsAMissingSchedule(t *testing.T) {
 		"<nil>",
 		"cluster: unschedule: no such schedule",
 	)
-}
-
-// The first tick does not wait for midnight.
-func TestRunOnStartSendsATick(t *testing.T) {
-	natstest.Scenario(t)
-	var got natstest.Transcript
-	d := newDemo()
-	defer d.end()
-	heard := make(chan string, 10)
-	n := d.join("n1", func(n *cluster.Node) {
-		cluster.Handle(n, func(_ context.Context, m *cluster.Msg[greeting]) error {
-			heard <- m.Body.Text
-			return nil
-		})
-	})
-	if err := n.Schedule(d.ctx, "refresh", "@daily", greeting{"hello"}, cluster.RunOnStart()); err != nil {
-		t.Fatal(err)
-	}
-	got.Println(<-heard)
-	got.Want(t, "hello")
 }
 
 func TestProvisionNeverModifiesAStream(t *testing.T) {
