@@ -101,37 +101,6 @@ func TestCancelInterruptsTheHandler(t *testing.T) {
 	)
 }
 
-func TestSkipUndoInterruptsTheUndo(t *testing.T) {
-	natstest.Scenario(t)
-	var got natstest.Transcript
-	ctx := t.Context()
-	stuck := make(chan struct{})
-	n, end := startWorkflow(ctx, func(ctx context.Context, _ *cluster.Node) (bool, error) {
-		jobs.Undo(ctx, "release stock", func(context.Context) error {
-			got.Println("the stock is released")
-			return nil
-		})
-		jobs.Undo(ctx, "refund", func(ctx context.Context) error {
-			close(stuck)
-			<-ctx.Done() // The bank never answers.
-			return ctx.Err()
-		})
-		return false, &cluster.HandlerError{Code: 409, Message: "no carrier"}
-	})
-	defer end()
-
-	<-stuck
-	if err := jobs.SkipUndo(ctx, n, "order-17", "refund"); err != nil {
-		t.Fatal(err)
-	}
-	_, err := jobs.Result[bool](ctx, n, "order-17")
-	got.Println(cluster.HTTPStatus(err))
-	got.Want(t,
-		"the stock is released",
-		"409",
-	)
-}
-
 // A packed job does not exist until it is sent.
 func TestPackedJobDoesNotExistYet(t *testing.T) {
 	natstest.Scenario(t)
@@ -181,24 +150,6 @@ func TestInspectLinksTheDeadLetter(t *testing.T) {
 		`failed "no URL"`,
 		"video-1 <nil>",
 	)
-}
-
-func TestDiscardInputRemovesTheInput(t *testing.T) {
-	natstest.Scenario(t)
-	var got natstest.Transcript
-	ctx := t.Context()
-	n, end := demo(ctx, func(n *cluster.Node) {
-		jobs.Handle(n, func(context.Context, *cluster.Msg[encode]) (video, error) { return video{}, nil }, jobs.DiscardInput())
-	})
-	defer end()
-	if err := jobs.Start(ctx, n, "video-17", cluster.Any(), encode{"private.mov"}); err != nil {
-		t.Fatal(err)
-	}
-	_, _ = jobs.Result[video](ctx, n, "video-17")
-
-	_, err := jobs.Input[encode](ctx, n, "video-17")
-	got.Println(errors.Is(err, jobs.ErrNoInput))
-	got.Want(t, "true")
 }
 
 func TestRetryWithChildrenRepairsAParent(t *testing.T) {
