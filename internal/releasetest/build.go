@@ -9,6 +9,7 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
+	"sync"
 )
 
 // The commits of the releases.
@@ -128,8 +129,13 @@ func concatenateFiles(dst string, sources ...string) error {
 	return os.WriteFile(dst, all, 0o600)
 }
 
+// goMu serializes the go commands. With a cold cache, concurrent ones would each compile the same dependencies.
+var goMu sync.Mutex
+
 // Go runs a subcommand of go, such as "list", in the workspace and returns its standard output.
 func (w Workspace) Go(subcommand string, args ...string) ([]byte, error) {
+	goMu.Lock()
+	defer goMu.Unlock()
 	return runCommand(string(w), "go", append([]string{subcommand, "-mod=mod"}, args...)...)
 }
 
