@@ -41,18 +41,6 @@ func demo(ctx context.Context, register func(*cluster.Node)) (n *cluster.Node, e
 	}
 }
 
-// startWorkflow starts the job "order-17" on a node that runs it with h.
-func startWorkflow[R any](ctx context.Context, h func(context.Context, *cluster.Node) (R, error)) (*cluster.Node, func()) {
-	n, end := demo(ctx, func(n *cluster.Node) {
-		jobs.Handle(n, func(ctx context.Context, _ *cluster.Msg[flow]) (R, error) { return h(ctx, n) })
-		handleEncoding(n)
-	})
-	if err := jobs.Start(ctx, n, "order-17", cluster.Any(), flow{}); err != nil {
-		panic(err)
-	}
-	return n, end
-}
-
 type reindex struct{ Version int }
 
 func (reindex) Kind() string { return "reindex" }
