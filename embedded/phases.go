@@ -77,9 +77,9 @@ type facts struct {
 	store integrity.Status
 	round integrity.Round // the latest of phaseConsult
 
-	member        memberFacts
-	hasRestarted  bool
-	wantedTimeout time.Duration // If not 0, the peers have another election timeout than the server has guessed: see election.go.
+	member           memberFacts
+	hasRetriedReplay bool
+	wantedTimeout    time.Duration // If not 0, the peers have another election timeout than the server has guessed: see election.go.
 }
 
 // memberFacts describes the running server. Each duration says for how long its condition has held, or is 0 if it does not.
@@ -101,6 +101,8 @@ type memberFacts struct {
 	unconfirmed    time.Duration
 	unidentified   time.Duration
 }
+
+func (m memberFacts) hasFailedReplay() bool { return m.stalled > stallTimeout }
 
 func (f facts) isClustered() bool { return f.servers > 0 }
 
@@ -250,7 +252,7 @@ func afterCatchUp(f facts) step {
 			"If it was removed in the last five minutes, wait, or start it with a new Name and an empty Dir")
 	case m.inStalemate > stalemateTimeout:
 		return proceedTo(phaseRestart)
-	case m.stalled > stallTimeout && !f.hasRestarted: // A failed replay can leave a damaged block, which the peers replace.
+	case m.hasFailedReplay() && !f.hasRetriedReplay: // It can leave a damaged block, which the peers replace.
 		return proceedTo(phaseRestart)
 	case m.lackingStorage > storageTimeout:
 		return giveUp(ErrNotReady, "%s (%.300s)", m.storageAdvice, m.problems)

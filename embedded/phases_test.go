@@ -109,7 +109,7 @@ func TestNextStep(t *testing.T) {
 		"a refill":               {phaseCatchUp, facts{member: running(memberFacts{refill: "S"})}, wait(phaseCatchUp)},
 		"a stalemate":            {phaseCatchUp, facts{member: running(memberFacts{problems: "S", inStalemate: long})}, proceedTo(phaseRestart)},
 		"a failed replay":        {phaseCatchUp, facts{member: running(memberFacts{problems: "S", stalled: long})}, proceedTo(phaseRestart)},
-		"a second failed replay": {phaseCatchUp, facts{member: running(memberFacts{problems: "S", stalled: long}), hasRestarted: true}, wait(phaseCatchUp)},
+		"a second failed replay": {phaseCatchUp, facts{member: running(memberFacts{problems: "S", stalled: long}), hasRetriedReplay: true}, wait(phaseCatchUp)},
 		"briefly lacks storage":  {phaseCatchUp, facts{member: running(memberFacts{problems: "S", lackingStorage: 1})}, wait(phaseCatchUp)},
 		"lacks storage":          {phaseCatchUp, facts{member: running(memberFacts{problems: "S", lackingStorage: long})}, notReady},
 		"routes are connecting":  {phaseCatchUp, facts{member: running(memberFacts{lackingRoutes: 1})}, wait(phaseCatchUp)},
