@@ -82,7 +82,15 @@ func isServerStopping(r restart, f Finding) bool {
 // isServerCatchingUp ignores a node that is merely leaving, because its server still has all replicas.
 func isServerCatchingUp(r restart, _ Finding) bool { return r.State != cluster.Leaving }
 
-// isServerStarting is isServerCatchingUp for a silent server, which must have fallen silent before a node that is up has joined.
+// isServerStarting is isServerCatchingUp for a silent server. A server that restarts falls silent after its node has left, and
+// before its next node joins.
 func isServerStarting(r restart, f Finding) bool {
-	return isServerCatchingUp(r, f) && (r.State != cluster.Online || r.at.Sub(f.Since) > replicas.HeardWithin)
+	wasSilentBefore := r.at.Sub(f.Since) > replicas.HeardWithin
+	switch r.State {
+	case cluster.Online:
+		return wasSilentBefore
+	case cluster.Offline:
+		return !wasSilentBefore || r.ID == f.Server
+	}
+	return false
 }
