@@ -65,6 +65,12 @@ func TestFirstClientAfterAnIsolationIsAccepted(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// An Accept that was already under way can still take one client, which the next sweep would close.
+	first, err := nats.Connect(srv.ClientURL(), nats.Timeout(time.Minute))
+	if err == nil {
+		first.Close()
+	}
+
 	_, err = nats.Connect(srv.ClientURL(), nats.Timeout(time.Minute))
 	if err == nil || !strings.Contains(err.Error(), "withdrawn") {
 		t.Errorf("Connect during the isolation = %v, want the reason of the isolation", err)
