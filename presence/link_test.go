@@ -14,16 +14,16 @@ import (
 )
 
 func TestPermissionsOfPresence(t *testing.T) {
-	var users string
+	var users strings.Builder
 	for _, id := range []string{"a", "b", "earlier"} {
 		grants, err := cluster.Permissions(cluster.Config{Cluster: "test", Node: id})
 		must(t, err)
 		if id == "earlier" {
 			grants.Subscribe = slices.DeleteFunc(grants.Subscribe, func(s string) bool { return strings.Contains(s, ".presence.") })
 		}
-		users += fmt.Sprintf("{user: %s, password: test, %s}\n", id, grants)
+		fmt.Fprintf(&users, "{user: %s, password: test, %s}\n", id, grants)
 	}
-	server := natstest.Start(t, natstest.ConfigText("accounts: {APP: {jetstream: enabled, users: [\n"+users+"]}}"))
+	server := natstest.Start(t, natstest.ConfigText("accounts: {APP: {jetstream: enabled, users: [\n"+users.String()+"]}}"))
 
 	newNode := func(id string) *cluster.Node {
 		nc := natstest.Dial(t, server.URL(), nats.UserInfo(id, "test"), nats.CustomInboxPrefix("_INBOX_"+id))

@@ -50,14 +50,14 @@ func TestUpdateKeepsTheQuorum(t *testing.T) {
 		"a bad image was undone": {[]string{"new" + ready, "old" + crashing, "old" + pending}, "delete orders-2\ndelete orders-1"},
 		"all are updated":        {[]string{"new" + ready, "new" + ready, "new" + ready}, "success"},
 	} {
-		pods := "orders-db-0 other" + pending
+		pods := []string{"orders-db-0 other" + pending}
 		for i, pod := range c.pods {
-			pods += fmt.Sprintf("\norders-%d %s", i, pod)
+			pods = append(pods, fmt.Sprintf("orders-%d %s", i, pod))
 		}
 
 		var changes strings.Builder
 		cmd := exec.CommandContext(t.Context(), "bash", "update.sh", "orders")
-		cmd.Env = []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "PODS=" + pods}
+		cmd.Env = []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "PODS=" + strings.Join(pods, "\n")}
 		cmd.Stderr = &changes
 		if cmd.Run() == nil {
 			changes.WriteString("success")
