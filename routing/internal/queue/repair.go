@@ -7,6 +7,20 @@ import (
 	"github.com/catga/catga-go/internal/natsio"
 )
 
+// handleSilence handles an unanswered pull request. If the consumer answers lookups meanwhile, the server may have rejected
+// the subscription, so the next pull subscribes again. An outage must not have that effect: whenever a wildcard subscription
+// ends, the server scans all unanswered API requests of the account.
+func (p *puller) handleSilence() {
+	unanswered := p.unanswered.Add(1)
+	if unanswered > 1 && p.hasLeader && p.pullSub != nil {
+		_ = p.pullSub.Unsubscribe() // It fails only if the connection is closed.
+		p.pullSub = nil
+	}
+
+	p.hasLeader = false
+	p.checkConsumer()
+}
+
 // checkConsumer looks the consumer up after an unanswered pull request, because a subscriber to a wildcard suppresses the
 // status that it is missing.
 func (p *puller) checkConsumer() {
@@ -14,6 +28,7 @@ func (p *puller) checkConsumer() {
 		_, err := p.fetchInfo(p.leaveCtx)
 		return err
 	}, func(err error) {
+		p.hasLeader = err == nil
 		if isLost(err) && !p.leaving && !p.pullsSuspended {
 			p.repairConsumer()
 		}
