@@ -41,6 +41,8 @@ func RetryLargeRead(ctx context.Context, request func(context.Context) error) er
 type WriteWatcher interface {
 	AddWrite(ctx context.Context, abort context.CancelFunc, subject string) (id uint64)
 	RemoveWrite(id uint64)
+	// RetryDelay returns the least delay before a failed write is sent again.
+	RetryDelay(ctx context.Context) time.Duration
 }
 
 // RetryWatched is like RetryTransient for a write to subject, and repeats an attempt as soon as w aborts it.
@@ -61,6 +63,7 @@ func retryWithTimeouts(ctx context.Context, growth time.Duration, r WriteWatcher
 	fullServers := 0
 	for wait := RequestTimeout; ; {
 		once, cancel := withTimeout(ctx, wait)
+		delay := RetryDelay
 		var err error
 		if r == nil {
 			err = request(once)
@@ -68,6 +71,9 @@ func retryWithTimeouts(ctx context.Context, growth time.Duration, r WriteWatcher
 			id := r.AddWrite(once, cancel, subject)
 			err = request(once)
 			r.RemoveWrite(id)
+			if err != nil {
+				delay = max(delay, r.RetryDelay(ctx))
+			}
 		}
 		aborted := err != nil && errors.Is(once.Err(), context.Canceled) && ctx.Err() == nil
 		if once.Err() != nil {
@@ -83,7 +89,7 @@ func retryWithTimeouts(ctx context.Context, growth time.Duration, r WriteWatcher
 			err = fmt.Errorf("%w on %s (%w)", ErrNoAnswer, subject, context.DeadlineExceeded)
 		} else if err == nil || permanent {
 			return err
-		} else if !Backoff(ctx, RetryDelay) {
+		} else if !Backoff(ctx, delay) {
 			return AddContextError(ctx, err)
 		}
 		if _, ok := ctx.Deadline(); !ok && time.Now().After(end) {

@@ -83,7 +83,7 @@ func ConfirmMissing(ctx context.Context, nc *nats.Conn, stream string, request f
 			mayBeFrozen := evadeFrozenServer(nc)
 
 			// Every caller retries this error at the pace of a failover, so their backoff in an outage is here.
-			natsio.Sleep(ctx, losses.retryDelay(ctx))
+			natsio.Sleep(ctx, losses.RetryDelay(ctx))
 			if mayBeFrozen {
 				return r.nameFrozen(fmt.Errorf("%w (%w)", errNotApplied, err))
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -77,4 +78,13 @@ func (r *Resender) RemoveWrite(id uint64) {
 	if r != nil {
 		r.losses.Remove(id)
 	}
+}
+
+// RetryDelay returns the backoff of the connection's outage, or 0 if there is none. Pending writes pile up in an outage, and
+// at the pace of a failover, their retries would take the CPU time that the servers need for their elections.
+func (r *Resender) RetryDelay(ctx context.Context) time.Duration {
+	if r == nil || read.IsSingleServer(r.nc) {
+		return 0
+	}
+	return r.losses.RetryDelay(ctx)
 }

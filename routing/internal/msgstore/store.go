@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -71,6 +72,7 @@ type Store struct {
 
 	ensurer      provision.Ensurer // for the streams that are created on first use
 	provisioning sync.Mutex        // held while a sender recreates missing streams
+	provisioned  time.Time         // when a send last began to do that; guarded by provisioning
 }
 
 // Open creates the cluster's missing streams, validates the existing ones and returns a Store. The caller keeps
