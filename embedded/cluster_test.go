@@ -83,16 +83,28 @@ func jetStream(t testing.TB, nc *nats.Conn) jetstream.JetStream {
 func replicated(t testing.TB, nc *nats.Conn) jetstream.JetStream {
 	t.Helper()
 	js := jetStream(t, nc)
-	for ctx := within(t, 10*time.Second); ; { // a new leader does not answer what the one before was asked
-		attempt, cancel := context.WithTimeout(ctx, 2*time.Second)
-		_, err := js.CreateStream(attempt, jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}, Replicas: 3})
-		cancel()
+	createStream(t, js, jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}, Replicas: 3})
+	return js
+}
+
+// createStream creates a stream on a cluster that may just have started. An election can drop the request, and the
+// leader refuses to place a replica on a server that has not reported to it yet. Any other error fails the test.
+func createStream(t testing.TB, js jetstream.JetStream, config jetstream.StreamConfig) jetstream.Stream {
+	t.Helper()
+	noPeers := &jetstream.APIError{ErrorCode: 10005}
+	deadline := time.Now().Add(30 * time.Second)
+
+	for {
+		stream, err := js.CreateStream(within(t, 2*time.Second), config)
 		if err == nil {
-			return js
+			return stream
 		}
-		if attempt.Err() == nil || ctx.Err() != nil {
-			t.Fatal(err)
+
+		isTransient := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, noPeers)
+		if !isTransient || time.Now().After(deadline) {
+			t.Fatalf("create stream %s: %v", config.Name, err)
 		}
+		time.Sleep(100 * time.Millisecond) // This paces the retries.
 	}
 }
 

@@ -23,8 +23,11 @@ func TestInterruptedStartKeepsConsumers(t *testing.T) {
 	js := jetStream(t, servers[0].Conn())
 	ctx := within(t, 2*time.Minute)
 	for i := range streams {
-		s := must(js.CreateStream(ctx, jetstream.StreamConfig{Name: fmt.Sprint("S", i), Replicas: 3}))
-		must(s.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "C"}))
+		s := createStream(t, js, jetstream.StreamConfig{Name: fmt.Sprint("S", i), Replicas: 3})
+		natstest.Eventually(t, "the stream has a consumer", func() bool {
+			_, err := s.CreateConsumer(within(t, 2*time.Second), jetstream.ConsumerConfig{Durable: "C"})
+			return err == nil
+		})
 	}
 	natstest.Eventually(t, "the server has all replicas", func() bool {
 		return servers[2].inst.CountRaftGroups() == 2*streams && servers[2].inst.CheckHealth().Problems == ""

@@ -24,9 +24,7 @@ func TestMinorityMayBeLost(t *testing.T) {
 	servers := startAll(t, cfgs)
 	nc := natstest.Dial(t, urls(servers...))
 	js := jetStream(t, nc)
-	if _, err := js.CreateStream(within(t, 20*time.Second), jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}, Replicas: n}); err != nil {
-		t.Fatal(err)
-	}
+	createStream(t, js, jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}, Replicas: n})
 	stored := uint64(0)
 	write := func() {
 		t.Helper()
