@@ -53,6 +53,22 @@ func threeServers(ctx context.Context) (servers [3]*embedded.Server, end func())
 	}
 }
 
+// createWithRetries creates a stream on a cluster that has just started. An election can drop the request, and NATS
+// refuses a replicated stream until its leader has heard from enough servers.
+func createWithRetries(ctx context.Context, js jetstream.JetStream, config jetstream.StreamConfig) (jetstream.Stream, error) {
+	for {
+		attempt, cancel := context.WithTimeout(ctx, 5*time.Second)
+		stream, err := js.CreateStream(attempt, config)
+		cancel()
+		if err == nil || ctx.Err() != nil {
+			return stream, err
+		}
+
+		log.Printf("cannot create stream %s yet: %v", config.Name, err)
+		time.Sleep(time.Second) // This paces the retries.
+	}
+}
+
 // Three servers with the same list of peers replicate their streams.
 func ExampleStart_cluster() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -64,10 +80,12 @@ func ExampleStart_cluster() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	st, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "ORDERS", Replicas: 3})
+
+	st, err := createWithRetries(ctx, js, jetstream.StreamConfig{Name: "ORDERS", Replicas: 3})
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	fmt.Println("replicas:", 1+len(st.CachedInfo().Cluster.Replicas))
 	// Output: replicas: 3
 }
