@@ -26,6 +26,9 @@ func TestInterruptedStartKeepsConsumers(t *testing.T) {
 		s := createStream(t, js, jetstream.StreamConfig{Name: fmt.Sprint("S", i), Replicas: 3})
 		natstest.Eventually(t, "the stream has a consumer", func() bool {
 			_, err := s.CreateConsumer(within(t, 2*time.Second), jetstream.ConsumerConfig{Durable: "C"})
+			if err != nil && !errors.Is(err, context.DeadlineExceeded) { // An election can drop the request.
+				t.Fatal(err)
+			}
 			return err == nil
 		})
 	}
