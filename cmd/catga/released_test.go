@@ -36,7 +36,7 @@ func TestReleasedCommandsAndFlags(t *testing.T) {
 		"limits,topics,topics ls,topics read,state,state ls,state get,queue,queue ls,queue show,queue run,queue drop,"+
 		"queue purge,groups,groups ls,groups rewind,groups skip,schedules,schedules ls,schedules trigger,streams,"+
 		"streams ls,streams set,streams upgrade,jobs,jobs ls,jobs show,jobs retry,jobs cancel,jobs delete,jobs signal,"+
-		"publish,version,jobs count,jobs push,queue dead-letter,jobs skip-undo,retire,servers", ",") {
+		"publish,version,jobs count,jobs push,queue dead-letter,jobs skip-undo,retire,servers,presence", ",") {
 		help, _ := runToEnd(t, natstest.Command(t.Context(), append(strings.Fields(command), "--help")...))
 		if _, usage, _ := strings.Cut(string(help), "Usage:\n"); strings.HasPrefix(usage, "  catga "+command) {
 			facts.Add("%s", command)
@@ -114,7 +114,7 @@ func TestReleasedOutputAndExitCodes(t *testing.T) {
 		}
 		placeholders["SEQ"] = fmt.Sprint(letter.Seq)
 	}
-	record("failing", "status", "doctor")
+	record("failing", "status", "status --critical", "doctor")
 	record("failing", "call price {}", "work") // A kind is idle a few seconds after its last call.
 	record("failing", "work job", "dead", "dead ls --kind job --since 1h", "dead show SEQ",
 		"dead drop SEQ", "dead drop SEQ --yes", "pause job", "dead replay --kind job --per-second 100 -y",
@@ -159,6 +159,8 @@ func TestReleasedOutputAndExitCodes(t *testing.T) {
 	record("refused", "jobs skip-undo done --yes", "jobs --status nonsense", "retire a --mail reroute --yes")
 	record("inspecting", "owners", "owners --spread scrape --key site", "backup SECOND", "restore SECOND --check")
 	record("refused", "owners --spread scrape", "owners --spread nothing --key site", "restore MISSING --check")
+	record("inspecting", "presence users", "presence users a", "presence nothing")
+	record("refused", "presence", "presence *")
 	record("managing", "jobs skip-undo undoing --yes")
 	record("managing", "jobs push booked bag 2 --unique two", "queue dead-letter EVENT")
 	record("managing", "queue run RETRYING", "queue drop READY --yes", "queue purge --lane org --yes", "jobs retry failed",

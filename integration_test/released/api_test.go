@@ -22,6 +22,7 @@ func TestProgramsCompile(t *testing.T) {
 	first := []string{"cluster", "embedded", "embedded/admin", "kvregistry", "routing"}
 	second := append([]string{"clustertest", "dashboard", "jobs", "otel", "redis", "sqltx", "state"}, first...)
 	third := append([]string{"embedded/failover"}, second...)
+	ninth := append([]string{"presence"}, third...)
 	public := map[string][]string{
 		releasetest.First:   first,
 		releasetest.Second:  second,
@@ -31,6 +32,7 @@ func TestProgramsCompile(t *testing.T) {
 		releasetest.Sixth:   third,
 		releasetest.Seventh: third,
 		releasetest.Eighth:  third,
+		releasetest.Ninth:   ninth,
 	}
 	forEachRelease(t, firstAPI, func(t *testing.T, release *version) {
 		dirs := public[release.commit]

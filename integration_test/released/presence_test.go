@@ -11,9 +11,34 @@ import (
 	"github.com/catga/catga-go/presence"
 )
 
+// TestVersionsSharePresence lets each version read the entries that the other one had before it joined, and follow the changes.
+func TestVersionsSharePresence(t *testing.T) {
+	directions(t, func(t *testing.T, from, to string, api api) {
+		url := startServer(t, from)
+		a := start(t, from, spec{ID: "a", URL: url, API: api})
+		a.await(t, "joined")
+		a.run(t, "log-in", "ann")
+
+		b := start(t, to, spec{ID: "b", URL: url, API: api})
+		b.await(t, "joined")
+		b.run(t, "present", "ann=a")
+
+		b.run(t, "log-in", "ann")
+		b.run(t, "log-in", "bob")
+		a.run(t, "present", "ann=a ann=b bob=b")
+
+		b.run(t, "log-out", "ann")
+		a.run(t, "present", "ann=a bob=b")
+
+		a.leave(t)
+		b.run(t, "present", "bob=b")
+	})
+}
+
+// The older node has no directory, so the others must not wait for its entries.
 func TestPresenceBesideThePreviousRelease(t *testing.T) {
 	url := natstest.Start(t).URL()
-	old := start(t, must(t, previous.program), spec{ID: "old", URL: url, API: previous.api})
+	old := start(t, must(t, previous.program), spec{ID: "old", URL: url, API: eighthAPI})
 	old.await(t, "joined")
 
 	for i, id := range []string{"a", "b"} {

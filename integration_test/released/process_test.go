@@ -17,6 +17,7 @@ import (
 type (
 	spec struct {
 		ID, URL, Dir, Addr, Route string
+		Token, OldToken           string
 		Peers                     []string
 		Hold                      bool
 		API                       api

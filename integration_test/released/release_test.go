@@ -32,10 +32,11 @@ const (
 	sixthAPI                  // spreads, readiness, pending dead-letter hooks and manifests of backups
 	seventhAPI                // leases
 	eighthAPI                 // named peers
+	ninthAPI                  // presence, prefixes of state and old tokens
 )
 
 var (
-	current  = newVersion("", eighthAPI, currentDeps)
+	current  = newVersion("", ninthAPI, currentDeps)
 	first    = newVersion(releasetest.First, firstAPI, currentDeps)
 	second   = newVersion(releasetest.Second, secondAPI, currentDeps)
 	third    = newVersion(releasetest.Third, thirdAPI, currentDeps)
@@ -44,7 +45,8 @@ var (
 	sixth    = newVersion(releasetest.Sixth, sixthAPI, currentDeps)
 	seventh  = newVersion(releasetest.Seventh, seventhAPI, currentDeps)
 	eighth   = newVersion(releasetest.Eighth, eighthAPI, currentDeps)
-	releases = []*version{first, second, third, fourth, fifth, sixth, seventh, eighth}
+	ninth    = newVersion(releasetest.Ninth, ninthAPI, currentDeps)
+	releases = []*version{first, second, third, fourth, fifth, sixth, seventh, eighth, ninth}
 	// previous is the only release with which a cluster may be mixed.
 	previous = releases[len(releases)-1]
 )
@@ -98,7 +100,7 @@ func newVersion(commit string, api api, deps dependencies) *version {
 		return releasetest.NewWorkspace(dir, tree, root)
 	})
 	v.program = sync.OnceValues(func() (string, error) {
-		tags := []string{"first", "second", "third", "fourth", "fifth", "sixth", "seventh", "eighth"}
+		tags := []string{"first", "second", "third", "fourth", "fifth", "sixth", "seventh", "eighth", "ninth"}
 		return v.build("testdata/service", tags[:api]...)
 	})
 	return v

@@ -15,7 +15,7 @@ import (
 )
 
 // Three embedded servers are updated one at a time, rolled back and updated again. Each keeps its identity, and accepts
-// the files of the other version.
+// the files of the other version and the old token.
 func TestEmbeddedServersAreUpdatedAndRolledBack(t *testing.T) {
 	natstest.Slow(t)
 	t.Parallel()
@@ -25,6 +25,7 @@ func TestEmbeddedServersAreUpdatedAndRolledBack(t *testing.T) {
 		id := fmt.Sprint("n", i+1)
 		return start(t, must(t, v.program), spec{
 			ID: id, API: previous.api, Dir: filepath.Join(dir, id), Addr: addrs[i], Route: addrs[3+i], Peers: peers,
+			Token: "new", OldToken: "old",
 		})
 	}
 	nodes := []*process{startNode(previous, 0), startNode(previous, 1), startNode(previous, 2)}
@@ -41,6 +42,7 @@ func TestEmbeddedServersAreUpdatedAndRolledBack(t *testing.T) {
 			nodes[i].kill()
 			nodes[i] = startNode(v, i)
 			nodes[i].await(t, "joined")
+			natstest.Dial(t, "nats://old@"+addrs[i]).Close()
 		}
 		if got := readIdentities(dir, len(nodes)); !slices.Equal(got, identities) {
 			t.Errorf("the identities have changed from %q to %q", identities, got)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/jobs"
+	"github.com/catga/catga-go/presence"
 	"github.com/catga/catga-go/state"
 )
 
@@ -41,6 +42,8 @@ func HandleWorkload(n *cluster.Node) {
 		return nil
 	})
 	_ = tasks.Set([]string{"site"}) // StartWorkload fails if the task does not run.
+
+	_, _ = presence.New[int](n, "users").Add("ann", 17) // The golden files list this entry.
 }
 
 func runExport(ctx context.Context, n *cluster.Node, m *cluster.Msg[export]) (string, error) {
@@ -71,6 +74,7 @@ func runExport(ctx context.Context, n *cluster.Node, m *cluster.Msg[export]) (st
 //   - a key "k" of the kind "ledger", and one of the subscription billing.on.paid, whose first message is in a backoff
 //   - a lane "org" of the kind "render" that is held back by its rate, and a dead letter from it
 //   - the spread "scrape" with the running task "site"
+//   - the entry "ann" in the presence directory "users"
 //   - a persistent pause of the kind "parked", the schedule "daily", the topic "room", and "ann" in the store "accounts"
 func StartWorkload(ctx context.Context, n *cluster.Node) error {
 	if err := startBookings(ctx, n); err != nil {

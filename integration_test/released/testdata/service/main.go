@@ -29,6 +29,8 @@ type spec struct {
 	Dir         string // of the server in this process
 	Addr, Route string // where it listens for clients and for other servers
 	Peers       []string
+	Token       string
+	OldToken    string
 	Hold        bool // handlers block or fail, so that their messages stay stored
 	API         int  // the number of the latest release whose features the node uses
 }
@@ -79,6 +81,7 @@ var (
 	features         = map[int][]func(context.Context, *service) error{} // add handlers and commands, by release
 	printPermissions func() error
 	options          []func(*cluster.Config)
+	serverOptions    []func(*embedded.Config, spec)
 )
 
 func main() {
@@ -110,6 +113,9 @@ func (s *service) run(ctx context.Context) error {
 	cfg := embedded.Config{Dir: s.spec.Dir, Name: s.spec.ID, Addr: s.spec.Addr}
 	if len(s.spec.Peers) > 0 {
 		cfg.Cluster = embedded.Cluster{Name: "released", Addr: s.spec.Route, Peers: s.spec.Peers}
+	}
+	for _, apply := range serverOptions {
+		apply(&cfg, s.spec)
 	}
 	srv, err := embedded.DialOrStart(ctx, s.spec.URL, cfg)
 	if err != nil {
