@@ -67,7 +67,8 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 type Extras struct {
 	Names *resolve.Resolver // for a caller that has already looked up the servers
 
-	// OldToken is tried if the options have Token, and a server refuses it. A server with another login must not see it.
+	// OldToken is tried if the URLs or the options have Token, and a server refuses it. A server with another login must
+	// not see it.
 	Token, OldToken string
 }
 
