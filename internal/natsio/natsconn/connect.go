@@ -245,7 +245,13 @@ func isTransient(err error) bool {
 			return true
 		}
 	}
-	return IsLoginTimeout(err) || isWithdrawn(err)
+	return IsLoginTimeout(err) || isLoginOvertaken(err) || isWithdrawn(err)
+}
+
+// isLoginOvertaken reports whether the ping timer of a busy server has fired before the server confirmed the login.
+// nats.go accepts nothing but that confirmation, and has no sentinel for this error.
+func isLoginOvertaken(err error) bool {
+	return strings.Contains(err.Error(), "expected 'PONG', got 'PING'")
 }
 
 func isWithdrawn(err error) bool {

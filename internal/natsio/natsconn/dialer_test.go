@@ -22,6 +22,7 @@ type fakeServer struct {
 	t          *testing.T
 	loginCost  atomic.Int64 // processor time per login; logins queue for one processor
 	ignorePing atomic.Bool
+	pingsFirst atomic.Bool // The next login gets a ping instead of its confirmation.
 	logins     atomic.Int64
 
 	mu        sync.Mutex
@@ -61,7 +62,12 @@ func (s *fakeServer) serve(c net.Conn) {
 			case <-s.t.Context().Done():
 			}
 		}
-		go func() { _, _ = io.WriteString(c, "PONG\r\n") }() // Unlike a socket, a pipe has no buffer.
+
+		reply := "PONG\r\n"
+		if s.pingsFirst.Swap(false) {
+			reply = "PING\r\n"
+		}
+		go func() { _, _ = io.WriteString(c, reply) }() // Unlike a socket, a pipe has no buffer.
 	}
 }
 
@@ -101,6 +107,18 @@ func TestManyClientsReconnectToSlowServer(t *testing.T) {
 			case <-limit:
 				t.Fatalf("%d of %d clients are back after %d logins", i, clients, s.logins.Load())
 			}
+		}
+	})
+}
+
+func TestLoginIsRetriedAfterAnEarlyPing(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		s := newFakeServer(t)
+		s.pingsFirst.Store(true)
+		s.connect()
+
+		if got := s.logins.Load(); got != 2 {
+			t.Errorf("got %d logins, want 2", got)
 		}
 	})
 }
