@@ -27,8 +27,10 @@ import (
 // while no server responds, to 3 s while logins are rejected, and to 30 s while logins are too slow. [nats.Timeout]
 // and [nats.ReconnectWait] set the initial values, and [nats.CustomReconnectDelay] replaces the delay.
 //
-// A reconnect does not wait for DNS. While DNS is slow or down, it uses the addresses that were resolved or in use within
-// the last 2 minutes. A dialer from [nats.SetCustomDialer] receives the host name, and must resolve it.
+// A reconnect looks up the host name again, and waits at most 20 ms for the answer. While DNS is slow or down, it uses the
+// addresses that were resolved or in use within the last 2 minutes.
+//
+// A dialer from [nats.SetCustomDialer] receives the host name, and must resolve it.
 //
 // If the server has had no quorum for several seconds and another server has one, a node moves the connection there. It
 // finds that out with a brief second connection. Setting ReconnectToServerCB in the options turns this off.

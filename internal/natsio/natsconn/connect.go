@@ -120,6 +120,7 @@ func ConnectWith(ctx context.Context, extras Extras, urls string, opts ...nats.O
 	for begin, round := time.Now(), 1; ; round++ {
 		nc, err := connectOnce(ctx, o)
 		if err == nil {
+			d.conn.Store(nc)
 			d.recordLogin()
 			d.mover.recordAdvertised(nc)
 			return nc, nil

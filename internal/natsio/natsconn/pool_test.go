@@ -1,8 +1,12 @@
 package natsconn
 
 import (
+	"context"
+	"errors"
+	"net"
 	"net/url"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -60,7 +64,7 @@ func TestChooseFirstServer(t *testing.T) {
 		{"a:1 b:1", "127.0.0.1:1", false, "a:1"},
 		{"a:1 b:1", "127.0.0.1:1", true, "b:1"},
 		{"a:1", "127.0.0.1:1", true, "a:1"},
-		{"a:1 b:1", "", false, "b:1"},
+		{"a:1 b:1", "", false, ""},
 		{"a:1 127.0.0.1:1", "", false, ""},
 		{"a:1", "", false, ""},
 	} {
@@ -79,25 +83,54 @@ func TestChooseFirstServer(t *testing.T) {
 	}
 }
 
-func TestForcedReconnectResolvesTheNextServerFirst(t *testing.T) {
-	var dns natstest.NameServer
+// withNameServer runs a test in fake time, with a name server that resolves a.test to 127.0.0.1 and b.test to 127.0.0.2.
+func withNameServer(t *testing.T, test func(*testing.T, *natstest.NameServer)) {
+	t.Helper()
+	dns := new(natstest.NameServer)
 	dns.Set("a.test", "127.0.0.1")
 	dns.Set("b.test", "127.0.0.2")
 	_, _ = dns.Resolver().LookupHost(t.Context(), "a.test") // Package net must create its global channels outside the bubble.
 
 	natstest.Bubble(t, func(t *testing.T) {
-		o := nats.GetDefaultOptions()
-		o.Servers = []string{"a.test:1", "b.test:1"}
-		d := installDialer(t.Context(), &o, &resolve.Resolver{Base: dns.Resolver()})
-		d.lastHost.Store(&o.Servers[0])
-		d.current.Store(&socket{phase: established})
-
-		pool := []nats.Server{{URL: &url.URL{Host: o.Servers[0]}}, {URL: &url.URL{Host: o.Servers[1]}}}
-		next, delay := o.ReconnectToServerCB(pool, nats.ServerInfo{})
-		time.Sleep(delay)
-
-		if _, err := d.listAddrs(o.Servers[1]); next != &pool[1] || err != nil {
-			t.Errorf("the next server is %v, and the lookup of b.test = %v, want b.test and no error", next, err)
-		}
+		t.Cleanup(func() {
+			time.Sleep(2 * time.Minute) // The abandoned lookups finish.
+		})
+		test(t, dns)
 	})
+}
+
+func TestForcedReconnectWaitsBrieflyForAFreshLookup(t *testing.T) {
+	for name, c := range map[string]struct {
+		host    string
+		latency time.Duration
+		want    string
+	}{
+		"same name":        {"a.test", 5 * time.Millisecond, "127.0.0.3:1"},
+		"unresolved name":  {"b.test", 5 * time.Millisecond, "127.0.0.2:1"},
+		"slow name server": {"a.test", time.Second, "127.0.0.1:1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withNameServer(t, func(t *testing.T, dns *natstest.NameServer) {
+				var got string
+				o := nats.GetDefaultOptions()
+				o.Dialer = &net.Dialer{ControlContext: func(_ context.Context, _, addr string, _ syscall.RawConn) error {
+					got = addr
+					return errors.ErrUnsupported
+				}}
+				d := installDialer(t.Context(), &o, &resolve.Resolver{Base: dns.Resolver()})
+				_, _ = d.Dial("tcp", "a.test:1")
+				d.current.Store(&socket{phase: established})
+
+				dns.Set("a.test", "127.0.0.3")
+				dns.SetDelay(c.latency)
+				began := time.Now()
+				_, delay := o.ReconnectToServerCB([]nats.Server{{URL: &url.URL{Host: c.host + ":1"}}}, nats.ServerInfo{})
+				_, _ = d.Dial("tcp", c.host+":1")
+
+				if took := delay + time.Since(began); got != c.want || took > 20*time.Millisecond {
+					t.Errorf("dialed %s after %v, want %s within 20ms", got, took, c.want)
+				}
+			})
+		})
+	}
 }

@@ -24,6 +24,10 @@ const (
 
 	// fallbackDelay is how long a name server may be silent before Lookup returns the last known addresses.
 	fallbackDelay = 100 * time.Millisecond
+	// briefDelay is how long after the start of a lookup LookupBriefly waits for it. A working name server needs less.
+	briefDelay = 20 * time.Millisecond
+	// freshAge is how long LookupBriefly reuses a lookup. It covers the usual delay before a reconnect.
+	freshAge = 200 * time.Millisecond
 	// hedgeDelay is the age of a lookup at which its query counts as lost, and another lookup starts beside it.
 	hedgeDelay = time.Second
 	// lookupTimeout allows for a dead name server in combination with a long list of search domains.
@@ -99,6 +103,39 @@ func (r *Resolver) Lookup(ctx context.Context, host string) ([]string, error) {
 			return nil, newTimeoutError(host)
 		}
 	}
+}
+
+// LookupBriefly is like [Resolver.Peek], but first starts a lookup unless one has just begun, and gives that lookup 20 ms.
+// It is for a caller that blocks others while it waits, and tries again later.
+func (r *Resolver) LookupBriefly(ctx context.Context, host string) ([]string, error) {
+	if !IsName(host) {
+		return []string{host}, nil
+	}
+
+	if _, age := r.inspectLookup(host); age >= freshAge {
+		r.startLookup(ctx, host)
+	}
+
+	if pending, age := r.inspectLookup(host); pending != nil && age < briefDelay {
+		select {
+		case <-pending:
+		case <-time.After(briefDelay - age):
+		case <-ctx.Done():
+		}
+	}
+	return r.Peek(host)
+}
+
+// inspectLookup returns the age of the newest lookup and, if a result is due, a channel that the result closes.
+func (r *Resolver) inspectLookup(host string) (pending <-chan struct{}, age time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	e := r.ensureEntry(host)
+	if !e.silentSince.IsZero() {
+		pending = e.finished
+	}
+	return pending, time.Since(e.startedAt)
 }
 
 // Refresh starts lookups in the background, whose results later calls of [Resolver.Peek] return.
