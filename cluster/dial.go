@@ -30,7 +30,9 @@ import (
 // A reconnect looks up the host name again, and waits at most 20 ms for the answer. While DNS is slow or down, it uses the
 // addresses that were resolved or in use within the last 2 minutes.
 //
-// A dialer from [nats.SetCustomDialer] receives the host name, and must resolve it.
+// A dialer from [nats.SetCustomDialer] first receives the host name, without a lookup. If that leads to no connection, it
+// also receives the addresses of the name, and reconnects begin with the form that last worked. TLS verifies the name in
+// both cases. With [nats.SkipHostLookup], the dialer receives only the name, and nothing is looked up.
 //
 // If the server has had no quorum for several seconds and another server has one, a node moves the connection there. It
 // finds that out with a brief second connection. Setting ReconnectToServerCB in the options turns this off.

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -235,6 +236,9 @@ func connectOnce(ctx context.Context, o nats.Options) (*nats.Conn, error) {
 
 // isTransient reports whether the server may answer later because it is down, starting or unresponsive.
 func isTransient(err error) bool {
+	if offers, ok := errors.AsType[*offersError](err); ok {
+		return slices.ContainsFunc(offers.failures, isTransient)
+	}
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" { // This is how crypto/tls reports a rejected handshake.
 		return false
 	}

@@ -3,7 +3,7 @@
 //
 //   - connect.go waits for the first connection and explains why it fails.
 //   - backoff.go computes timeouts and delays that grow while attempts fail, and dialer.go applies them to nats.go.
-//   - pool.go chooses the server and the address of each attempt.
+//   - pool.go chooses the server and the address of each attempt, and custom.go does the latter for a custom dialer.
 //   - quorum.go decides when to leave a server that has no quorum, and move.go finds another one.
 //   - tokens.go tries two tokens during a rotation.
 //   - url.go validates URLs and hides their credentials.

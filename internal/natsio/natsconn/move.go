@@ -100,6 +100,7 @@ func (d *dialer) connectElsewhere(ctx context.Context, nc *nats.Conn) (*nats.Con
 		o.IgnoreDiscoveredServers = true
 		scoutDialer := installDialer(ctx, &o, d.names)
 		scoutDialer.redirect.Store(&to.addr)
+		scoutDialer.offers.prefersAddrs.Store(d.offers.prefersAddrs.Load())
 
 		scout, err := connectOnce(ctx, o)
 		if err != nil {

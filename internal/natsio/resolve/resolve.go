@@ -34,6 +34,9 @@ const (
 	lookupTimeout = time.Minute
 )
 
+// pendingText describes a lookup that has not finished.
+const pendingText = "no response from the DNS server"
+
 // Resolver remembers the addresses of host names. The zero value is ready to use, and is safe for concurrent use.
 type Resolver struct {
 	// Base performs the lookups. The default is net.DefaultResolver.
@@ -70,6 +73,12 @@ func IsName(host string) bool {
 func IsUnanswered(err error) bool {
 	dns, ok := errors.AsType[*net.DNSError](err)
 	return ok && !dns.IsNotFound
+}
+
+// IsPending reports whether err comes from a lookup that continues in the background.
+func IsPending(err error) bool {
+	dns, ok := errors.AsType[*net.DNSError](err)
+	return ok && dns.Err == pendingText
 }
 
 // Lookup returns the IP addresses of host, or the last known ones if DNS is slow or fails. Without such a fallback, it
@@ -261,5 +270,5 @@ func isNotFound(err error) bool {
 }
 
 func newTimeoutError(host string) error {
-	return &net.DNSError{Name: host, Err: "no response from the DNS server", IsTimeout: true}
+	return &net.DNSError{Name: host, Err: pendingText, IsTimeout: true}
 }
