@@ -23,7 +23,8 @@ func (s *Store) ReadConfigs() (recorded Configs) {
 }
 
 // RecordConfigs copies the configurations of a running server if they differ from the recorded ones. It returns those that are
-// recorded afterwards, so the next call repeats a failed write.
+// recorded afterwards, so the next call repeats a failed write. It also writes the file if there are no streams, so that
+// its absence proves a loss.
 func (s *Store) RecordConfigs(recorded Configs) Configs {
 	own := New(s.root) // Reading can change a Store, and the caller is a background task.
 	current := Configs{}
@@ -38,7 +39,7 @@ func (s *Store) RecordConfigs(recorded Configs) Configs {
 		}
 	}
 
-	if maps.EqualFunc(current, recorded, bytes.Equal) {
+	if recorded != nil && maps.EqualFunc(current, recorded, bytes.Equal) {
 		return recorded
 	}
 	if err := durable.WriteJSON(s.resolve(configsFile), current); err != nil {

@@ -23,6 +23,29 @@ func TestChangeIsSettledOnlyIfNoMessageCanBeLost(t *testing.T) {
 		must(0, os.WriteFile(s.resolve(checksum+tempSuffix), must(s.readFile(checksum)), 0o600))
 	}
 	removeConfig := func(s *Store) { must(0, os.Remove(s.resolve(config))) }
+	removeConfigAndEditChecksum := func(edit func(sum []byte) []byte) func(*Store) {
+		return func(s *Store) {
+			removeConfig(s)
+			must(0, os.WriteFile(s.resolve(checksum), edit(must(s.readFile(checksum))), 0o600))
+		}
+	}
+	zeroChecksum := removeConfigAndEditChecksum(func(sum []byte) []byte { return make([]byte, len(sum)) })
+	truncateChecksum := removeConfigAndEditChecksum(func([]byte) []byte { return nil })
+	changeDigit := removeConfigAndEditChecksum(func(sum []byte) []byte {
+		if sum[0] == '0' {
+			return append([]byte("1"), sum[1:]...)
+		}
+		return append([]byte("0"), sum[1:]...)
+	})
+	updateAndDelete := removeConfigAndEditChecksum(func([]byte) []byte { return []byte(formatChecksum("S", []byte("newer"))) })
+	removeConfigAfterMarks := func(s *Store) {
+		must(0, s.WriteMarks(map[string]Mark{"S": {LastSeq: 3}}))
+		removeConfig(s)
+	}
+	deleteBeforeFirstCopy := func(s *Store) {
+		New(s.resolve("../empty")).RecordConfigs(nil) // The server has started without streams.
+		removeConfigAfterMarks(s)
+	}
 
 	for name, c := range map[string]struct {
 		change            func(*Store)
@@ -35,6 +58,12 @@ func TestChangeIsSettledOnlyIfNoMessageCanBeLost(t *testing.T) {
 		"missing configuration":              {change: removeConfig, want: FinishedDeletion},
 		"missing configuration with a copy":  {change: removeConfig, hasCopy: true, want: RestoredConfig},
 		"missing configuration after a stop": {change: removeConfig, isSealed: true},
+		"missing configuration and copies":   {change: removeConfigAfterMarks},
+		"deletion with a zeroed checksum":    {change: zeroChecksum, hasCopy: true},
+		"deletion with an empty checksum":    {change: truncateChecksum},
+		"deletion with a flipped checksum":   {change: changeDigit, hasCopy: true},
+		"deletion right after an update":     {change: updateAndDelete, hasCopy: true, want: FinishedDeletion},
+		"deletion right after the creation":  {change: deleteBeforeFirstCopy, want: FinishedDeletion},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := fillStore(t, t.TempDir(), "", jetstream.StreamConfig{MaxMsgs: 3}, 3, 5)
@@ -64,6 +93,23 @@ func TestChangeIsSettledOnlyIfNoMessageCanBeLost(t *testing.T) {
 				t.Errorf("%s is missing, want the messages there", block)
 			}
 		})
+	}
+}
+
+func TestConsumerWithAZeroedChecksumIsNotBeingDeleted(t *testing.T) {
+	natstest.Scenario(t)
+	dir := t.TempDir()
+	s := fillStore(t, dir, "secret", jetstream.StreamConfig{}, 1, 5)
+	useServer(t, dir, "secret", func(js jetstream.JetStream) {
+		must(must(js.CreateConsumer(t.Context(), "S", jetstream.ConsumerConfig{Durable: "c"})).Next())
+		natstest.Eventually(t, "the delivery is stored", func() bool { return must(s.streamDir("S").readPosition("c")) == 1 })
+	})
+	must(0, os.Remove(s.resolve(streamsDir+"/S/obs/c/meta.key")))
+	must(0, os.WriteFile(s.resolve(streamsDir+"/S/obs/c/meta.sum"), make([]byte, 16), 0o600))
+
+	settled := must(s.SettleInterruptedChanges("i"))
+	if !isDamaged(t, s) {
+		t.Errorf("got the repairs %v and no damage, want damage", settled)
 	}
 }
 
