@@ -151,8 +151,9 @@ func (d Discovery) Explain(cluster string) string {
 
 // HasVacancy reports whether a voter may be down, or have the name in spec. A cluster can have voters that are not among the peers.
 func (d Discovery) HasVacancy(ctx context.Context, spec instance.Spec) bool {
+	running := d.ListRunning()
 	return slices.ContainsFunc(d, func(p Peer) bool {
 		host, _, _ := net.SplitHostPort(p.Addr)
-		return p.IsRunning() && routegate.ProbeVacancy(ctx, configureProbe(spec), p.Addr, host, spec.Options.ServerName)
+		return p.IsRunning() && routegate.ProbeVacancy(ctx, configureProbe(spec), p.Addr, host, spec.Options.ServerName, running)
 	})
 }

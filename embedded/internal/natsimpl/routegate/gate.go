@@ -111,7 +111,10 @@ func (g *Gate) Check(c server.ClientAuthentication) bool {
 	case opts.Name == greeterName && opts.Sig == stockTimersQuestion:
 		return timers.Current() == wire.StockElectionTimeout
 	case opts.Name == greeterName && strings.HasPrefix(opts.Sig, vacancyQuestion):
-		return !g.isCompleteWithout(strings.TrimPrefix(opts.Sig, vacancyQuestion))
+		return !g.isCompleteWithout(strings.TrimPrefix(opts.Sig, vacancyQuestion), nil)
+	case opts.Name == greeterName && strings.HasPrefix(opts.Sig, vacancyDespiteQuestion):
+		names := strings.Split(strings.TrimPrefix(opts.Sig, vacancyDespiteQuestion), " ")
+		return !g.isCompleteWithout(names[0], names[1:])
 	case opts.Name == greeterName && strings.HasPrefix(opts.Sig, standInQuestion):
 		return g.canStandIn(strings.TrimPrefix(opts.Sig, standInQuestion))
 	case opts.Name == greeterName:
@@ -188,4 +191,18 @@ func (g *Gate) listRouted() (routed []Identity) {
 		}
 	}
 	return routed
+}
+
+// findReachedServers returns the names of this server and of those to which it has any route.
+func (g *Gate) findReachedServers() map[string]bool {
+	reached := map[string]bool{g.srv.Name(): true}
+	routes, err := g.srv.Routez(nil)
+	if err != nil {
+		return reached
+	}
+
+	for _, r := range routes.Routes {
+		reached[r.RemoteName] = true
+	}
+	return reached
 }

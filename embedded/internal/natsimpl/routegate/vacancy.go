@@ -3,6 +3,7 @@ package routegate
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
@@ -11,16 +12,32 @@ import (
 // that name. An earlier release accepts any question, so acceptance must be the answer that costs no voter.
 const vacancyQuestion = "vacancy for? "
 
-// ProbeVacancy is like Probe, and reports whether a voter may be down or have the given name, according to the server. The caller
-// must have checked the secret, because a wrong one looks like a complete cluster.
-func ProbeVacancy(ctx context.Context, cfg Config, addr, host, name string) bool {
-	_, verdict, _ := (&Gate{cfg: cfg}).shakeHands(ctx, addr, host, vacancyQuestion+name)
-	return verdict == accepted
+// vacancyDespiteQuestion is like vacancyQuestion. The name is followed by those of the servers that the caller has found
+// running, each after a space. Without them, a server cannot tell a missing route from a missing voter.
+const vacancyDespiteQuestion = "vacancy despite? "
+
+// ProbeVacancy is like Probe, and reports whether a voter may be down or have the given name, according to the server. The
+// servers in running do not count as down. The caller must have checked the secret, because a wrong one looks like a
+// complete cluster.
+func ProbeVacancy(ctx context.Context, cfg Config, addr, host, name string, running []string) bool {
+	accepts := func(question string) bool {
+		_, verdict, _ := (&Gate{cfg: cfg}).shakeHands(ctx, addr, host, question)
+		return verdict == accepted
+	}
+
+	// An earlier release may understand only the first question.
+	names := append([]string{name}, running...)
+	return accepts(vacancyQuestion+name) && accepts(vacancyDespiteQuestion+strings.Join(names, " "))
 }
 
-func (g *Gate) isCompleteWithout(name string) bool {
+func (g *Gate) isCompleteWithout(name string, running []string) bool {
+	present := g.findReachedServers()
+	for _, other := range running {
+		present[other] = true
+	}
+
 	info, err := g.srv.Jsz(nil)
-	if err != nil || info.Meta == nil || g.srv.NumRemotes()+1 < info.Meta.Size {
+	if err != nil || info.Meta == nil || len(present) < info.Meta.Size {
 		return false
 	}
 	return !slices.ContainsFunc(info.Meta.Replicas, func(p *server.PeerInfo) bool { return name != "" && p.Name == name })
