@@ -30,7 +30,7 @@ const (
 	phaseGrow                  // Copy the standalone store to the cluster, and return to phaseClaim.
 	phaseLaunch                // Rotate the encryption key, refuse a clone of a running peer, and start nats-server.
 	phaseRecover               // Wait until a standalone server is healthy. The next five phases are for a clustered one.
-	phaseCatchUp               // Wait for a leader and for current replicas.
+	phaseCatchUp               // Wait for a leader, for current replicas, and up to routesTimeout for the routes.
 	phaseConfirm               // Compare the copies that had no leader during phaseConsult.
 	phaseMeet                  // Wait for peers that are still growing or restoring.
 	phaseProbe                 // Prove that a write succeeds.
@@ -92,6 +92,7 @@ type memberFacts struct {
 	problems        string // those of its health check
 	storageAdvice   string
 	refill          string // what it is waiting for before it may vote freely
+	unrouted        string // the running servers to which it lacks routes
 	obstacle        string // what phaseMeet or phaseProbe is waiting for
 
 	stalled        time.Duration

@@ -11,7 +11,7 @@ import (
 	"github.com/catga/catga-go/embedded/internal/instance"
 )
 
-// contactTimeout bounds the greetings of a diagnosis.
+// contactTimeout bounds the greetings of a diagnosis, and the probes of a RouteCheck.
 const contactTimeout = time.Second
 
 // Diagnose explains why servers are not connected, as a suffix for another message. It returns "" if all are. It greets the

@@ -1,0 +1,35 @@
+package peering
+
+import (
+	"context"
+	"time"
+
+	"github.com/catga/catga-go/embedded/internal/instance"
+)
+
+// sightingAge is how long a RouteCheck relies on its last search for the running servers.
+const sightingAge = time.Second
+
+// RouteCheck finds the running servers to which a starting server lacks routes. The zero value is ready to use.
+type RouteCheck struct {
+	running    []string
+	searchedAt time.Time
+}
+
+// ListUnrouted returns the names of those servers. Only a probe tells a server without any route from one that is down. A
+// server that does not answer it in time is left out, so that a lost machine hardly delays a start.
+func (c *RouteCheck) ListUnrouted(ctx context.Context, i *instance.Instance) []string {
+	isComplete := i.CountServers() >= max(i.Spec.Servers, i.Metadata().Size) && !i.LacksRoutes()
+	if isComplete {
+		return nil
+	}
+
+	if time.Since(c.searchedAt) >= sightingAge {
+		ctx, cancel := context.WithTimeout(ctx, contactTimeout)
+		defer cancel()
+
+		c.running = Discover(ctx, i.Spec).ListRunning()
+		c.searchedAt = time.Now()
+	}
+	return i.ListUnrouted(c.running)
+}
