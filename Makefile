@@ -40,7 +40,7 @@ hosts: ## test clusters over several hosts (Linux, root, ip and nsenter)
 ci: ## run the landing gate
 	bash .ci/run
 
-release-check: ## run the steps of the release check that have not passed on this code (Linux, root)
+release-check: ## run the steps that a release of this code still needs (Linux, root)
 	bash .ci/run release
 
 hunt: ## search for new bugs for MINUTES (60)

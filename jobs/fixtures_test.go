@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/jobs"
 )
 
@@ -19,27 +18,6 @@ type (
 
 func (encode) Kind() string { return "encode" }
 func (pay) Kind() string    { return "pay" }
-
-// demo starts a single-node cluster on an embedded server.
-func demo(ctx context.Context, register func(*cluster.Node)) (n *cluster.Node, end func()) {
-	srv, err := embedded.Start(ctx, embedded.Config{})
-	if err != nil {
-		panic(err)
-	}
-	n, err = cluster.New(srv.Conn(), cluster.Config{Cluster: "demo", Node: "n1"})
-	if err != nil {
-		panic(err)
-	}
-	register(n)
-	if err := n.Join(ctx); err != nil {
-		panic(err)
-	}
-	return n, func() {
-		if err := errors.Join(n.Close(), srv.Close()); err != nil {
-			panic(err)
-		}
-	}
-}
 
 type reindex struct{ Version int }
 

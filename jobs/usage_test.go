@@ -8,9 +8,31 @@ import (
 	"testing"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/jobs"
 )
+
+// demo starts a single-node cluster on an embedded server.
+func demo(ctx context.Context, register func(*cluster.Node)) (n *cluster.Node, end func()) {
+	srv, err := embedded.Start(ctx, embedded.Config{})
+	if err != nil {
+		panic(err)
+	}
+	n, err = cluster.New(srv.Conn(), cluster.Config{Cluster: "demo", Node: "n1"})
+	if err != nil {
+		panic(err)
+	}
+	register(n)
+	if err := n.Join(ctx); err != nil {
+		panic(err)
+	}
+	return n, func() {
+		if err := errors.Join(n.Close(), srv.Close()); err != nil {
+			panic(err)
+		}
+	}
+}
 
 // Jobs with the same key run sequentially, so an order is paid only once. A second payment is rejected with code 409.
 func TestResultReturnsARejection(t *testing.T) {

@@ -2,6 +2,7 @@ package natstest
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -83,7 +84,7 @@ func Memory(t testing.TB) *Mem {
 		s.WaitForShutdown()
 	})
 	if !s.ReadyForConnections(10 * time.Second) {
-		t.Fatal("natstest: the in-process server does not get ready")
+		SetupFailedf(t, "natstest: the in-process server does not get ready")
 	}
 	if err := s.GlobalAccount().UpdateJetStreamLimits(MemoryOnly()); err != nil {
 		t.Fatal("natstest:", err)
@@ -120,6 +121,9 @@ func Dial(t testing.TB, url string, opts ...nats.Option) *nats.Conn {
 		// The default handler prints errors, and tests provoke them.
 		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}),
 	}, opts...)...)
+	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) {
+		SetupFailedf(t, "natstest: dial %q: %v", url, err)
+	}
 	if err != nil {
 		t.Fatalf("natstest: dial %q: %v", url, err)
 	}
@@ -145,20 +149,35 @@ func Bubble(t *testing.T, f func(t *testing.T)) {
 	synctest.Test(t, f)
 }
 
-// Eventually waits until ok returns true, for 20 s at most. If there is an event, wait for that instead.
+// Eventually waits until ok returns true, and fails if that takes more than 20 s. In real time, it then waits for
+// another minute to tell a late result (see Latef) from a missing one. If there is an event, wait for that instead.
 func Eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
+	const bound = 20 * time.Second
+	began := time.Now()
+	if pollFor(bound, ok) {
+		return
+	}
+
+	if inBubble() || !pollFor(time.Minute, ok) {
+		t.Fatalf("not within %.0f s: %s", time.Since(began).Seconds(), what)
+	}
+	Latef(t, "after %v, want at most %v: %s", time.Since(began), bound, what)
+}
+
+// pollFor reports whether ok returns true before the timeout.
+func pollFor(timeout time.Duration, ok func() bool) bool {
+	expired := time.After(timeout)
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for !ok() {
 		select {
 		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatalf("not within 20 s: %s", what)
+		case <-expired:
+			return false
 		}
 	}
+	return true
 }
 
 // moduleRoot returns the folder of the go.mod above the test.

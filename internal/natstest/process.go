@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"net/http"
 	"os"
@@ -18,9 +19,15 @@ import (
 // ready is how long a server may take to become healthy.
 const ready = 60 * time.Second
 
-// Binary returns the path of a nats-server of the version in go.mod.
+var serverPath = flag.String("nats-server", "", "the executable of server processes, instead of the version in go.mod")
+
+// Binary returns the path of a nats-server of the version in go.mod, unless -nats-server names another.
 func Binary(t testing.TB) string {
 	t.Helper()
+	if *serverPath != "" {
+		return *serverPath
+	}
+
 	path, err := binary()
 	if err != nil {
 		t.Fatal("natstest:", err)
@@ -262,9 +269,9 @@ func (s *Server) WaitReady(t testing.TB) {
 		select {
 		case <-tick.C:
 		case <-s.done:
-			t.Fatalf("natstest: server %s ended at start:\n%s", s.name, s.log)
+			SetupFailedf(t, "natstest: server %s ended at start:\n%s", s.name, s.log)
 		case <-ctx.Done():
-			t.Fatalf("natstest: server %s is not healthy after %v:\n%s", s.name, ready, s.log)
+			SetupFailedf(t, "natstest: server %s is not healthy after %v:\n%s", s.name, ready, s.log)
 		}
 	}
 }
@@ -305,7 +312,7 @@ func (c *Cluster) waitComplete(t testing.TB) {
 	}
 	for end := time.Now().Add(ready); !c.complete(); {
 		if time.Now().After(end) {
-			t.Fatalf("natstest: not all of %d servers take streams after %v", len(c.Servers), ready)
+			SetupFailedf(t, "natstest: not all of %d servers take streams after %v", len(c.Servers), ready)
 		}
 		time.Sleep(10 * time.Millisecond) // The servers announce this in no event.
 	}

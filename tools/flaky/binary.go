@@ -83,7 +83,7 @@ func (b binary) runTests(names []string, out io.Writer) (*results, error) {
 		"-test.v=test2json", "-test.paniconexit0", "-test.timeout=20m", "-test.run=^("+strings.Join(names, "|")+")$")
 	cmd.Dir = b.Dir
 	start := time.Now()
-	r, err := collectResults(cmd, out)
+	r, err := collectResults(cmd, firstRun, out)
 	if err != nil {
 		return nil, err
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -33,13 +32,9 @@ func runGate(args []string, out, report io.Writer) error {
 	if err != nil {
 		return err
 	}
-	skipHeavy, args, err := cutSkipHeavy(args)
-	if err != nil {
-		return err
-	}
 	packages, flags := splitArgs(args)
 	start := time.Now()
-	quick, err := goTest(slices.Concat(packages, flags, []string{fmt.Sprintf("-exec='%s' keep '%s'", self, dir)}), out)
+	quick, err := collectResults(goTest(packages, flags, []string{fmt.Sprintf("-exec='%s' keep '%s'", self, dir)}), firstRun, out)
 	if err != nil {
 		return err
 	}
@@ -48,7 +43,7 @@ func runGate(args []string, out, report io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(quick.definiteFailure(), quick.checkPackagesRan(), checkBudgets(binaries, out)); err != nil {
+	if err := errors.Join(quick.checkFailures(), quick.checkPackagesRan(), checkBudgets(binaries, out)); err != nil {
 		return err
 	}
 	batches, err := planBatches(binaries, quick.deferred)
@@ -56,10 +51,7 @@ func runGate(args []string, out, report io.Writer) error {
 		return err
 	}
 	batches[kindHeavy] = slices.DeleteFunc(batches[kindHeavy], func(b batch) bool {
-		if skipHeavy[b.binary.Dir] {
-			fmt.Fprintf(out, "%s: -skip-heavy leaves out %d tests\n", b.binary.Package, len(b.tests))
-		}
-		return skipHeavy[b.binary.Dir]
+		return slices.Contains(strings.Fields(os.Getenv("FLAKY_SKIP_HEAVY")), b.binary.Package)
 	})
 	all := quick
 	for _, kind := range []string{kindHeavy, kindScenario} {
@@ -71,23 +63,7 @@ func runGate(args []string, out, report io.Writer) error {
 		fmt.Fprintf(out, "%s tests: %s in %.0f s\n", kind, r, time.Since(start).Seconds())
 		all.add(r)
 	}
-	return rerunFailures(all, flags, out, report)
-}
-
-// cutSkipHeavy removes the leading -skip-heavy flags from args, and returns the absolute paths of their directories.
-func cutSkipHeavy(args []string) (dirs map[string]bool, rest []string, err error) {
-	dirs = map[string]bool{}
-	for ; len(args) > 0; args = args[1:] {
-		dir, ok := strings.CutPrefix(args[0], "-skip-heavy=")
-		if !ok {
-			break
-		}
-		if dir, err = filepath.Abs(dir); err != nil {
-			return nil, nil, err
-		}
-		dirs[dir] = true
-	}
-	return dirs, args, nil
+	return judgeRun(all, flags, out, report)
 }
 
 func checkBudgets(binaries []binary, out io.Writer) error {

@@ -24,29 +24,31 @@ func TestMain(m *testing.M) {
 func TestTiers(t *testing.T) {
 	t.Chdir("../..")
 	t.Setenv("GOWORK", "off")
-	for _, c := range []struct{ args, fail, leak, want, wantErr string }{
+	for _, c := range []struct{ args, skipHeavy, fail, late, leak, want, wantErr string }{
 		{want: "quick"},
 		{args: "-run=. -short", want: "quick"},
 		{args: "-run=.", want: "scenario heavy quick example"},
 		{args: "-tags=long", want: "scenario heavy quick example"},
 		{args: "-long", want: "scenario heavy quick slow example"},
-		{args: "slow", want: "slow"},
 		{args: "gate", want: "quick heavy scenario example"},
-		{args: "gate -skip-heavy=./internal/natstest/testdata/tiered", want: "quick scenario example"},
-		{args: "gate -skip-heavy=./jobs", want: "quick heavy scenario example"},
-		{args: "gate", fail: "scenario", want: "quick heavy scenario example scenario"},
-		{args: "gate", fail: "example", want: "quick heavy scenario example example"},
-		{args: "gate", fail: "quick", want: "quick", wantErr: "does not depend on real time"},
-		{args: "gate", fail: "heavy", want: "quick heavy scenario example", wantErr: "does not depend on real time"},
+		{args: "gate", skipHeavy: "github.com/catga/catga-go/internal/natstest/testdata/tiered", want: "quick scenario example"},
+		{args: "gate", skipHeavy: "github.com/catga/catga-go/jobs", want: "quick heavy scenario example"},
+		{args: "gate", late: "scenario", want: "quick heavy scenario example scenario"},
+		{args: "gate", fail: "scenario", want: "quick heavy scenario example", wantErr: "TestScenario failed"},
+		{args: "gate", fail: "example", want: "quick heavy scenario example", wantErr: "Example failed"},
+		{args: "gate", fail: "quick", want: "quick", wantErr: "TestQuick failed"},
+		{args: "gate", fail: "heavy", want: "quick heavy scenario example", wantErr: "TestHeavy failed"},
 		{args: "gate", leak: "scenario", want: "quick heavy scenario example", wantErr: "failed outside its tests"},
 	} {
-		t.Run(c.args+" "+c.fail+" "+c.leak, func(t *testing.T) {
+		t.Run(c.args+" "+c.fail+" "+c.late+" "+c.leak, func(t *testing.T) {
 			history := filepath.Join(t.TempDir(), "history")
 			t.Setenv("HISTORY", history)
+			t.Setenv("FLAKY_SKIP_HEAVY", c.skipHeavy)
 			t.Setenv("FAIL", c.fail)
+			t.Setenv("LATE", c.late)
 			t.Setenv("LEAK", c.leak)
 			var out strings.Builder
-			err := run(append(strings.Fields(c.args), "-count=1", "-vet=off", "./internal/natstest/testdata/tiered"), &out, io.Discard)
+			err := run(append(strings.Fields(c.args), "-count=1", "-vet=off", "-ldflags=-s -w", "./internal/natstest/testdata/tiered"), &out, io.Discard)
 			if (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
 				t.Errorf("got the error %v, want %q\n%s", err, c.wantErr, &out)
 			}

@@ -1,24 +1,19 @@
-// Flaky runs go test and tells flaky tests from real failures.
+// Flaky runs go test and reruns only the tests that a busy machine has kept from a verdict.
 //
 //	flaky [-flag=value ...] ./package ...
-//	flaky gate [-skip-heavy=./directory ...] [-flag=value ...] ./package ...
-//	flaky slow [-flag=value ...] ./directory ...
+//	flaky gate [-flag=value ...] ./package ...
 //
-// Flags go to go test and must be single arguments (-run=X, not -run X). A failed real-time test (natstest.Scenario) or
-// example is rerun alone, with the same flags, at most twice. If it passes, it is reported as flaky and does
-// not fail the run. Nothing else is rerun: not an ordinary test, a lost, duplicated or reordered message
-// (natstest.Violationf), a data race, a panic, a goroutine leak or a build error. A run in which no test ran fails
-// too.
+// Flags go to go test and must be single arguments (-run=X, not -run X). A test that fails is never rerun. A test whose
+// only problem is its setup (natstest.SetupFailedf) or a wall-clock bound (natstest.Latef) is rerun once, alone and with
+// the same flags, and must then pass. A run in which no test ran fails too.
 //
 // The gate command runs the quick tier and checks its CPU time. It then runs the tests that the quick tier has skipped:
 // first the heavy ones (natstest.Heavy), and then the scenarios and examples. Its flags should be build flags. It fails
-// for a package whose quick tier skips every case, because go test prints "ok" for that. -skip-heavy leaves out the
-// heavy tests of a package.
-//
-// The slow command runs only the tests that -long adds or changes (natstest.Slow, natstest.Long), one package at a time.
+// for a package whose quick tier skips every case, because go test prints "ok" for that. It leaves out the heavy tests of
+// the packages whose import paths are in FLAKY_SKIP_HEAVY.
 //
 // If FLAKY_LOGS names a directory, the whole log of every failure is kept there, whether or not a rerun passes. If
-// FLAKY_REPORT names a file, the flaky tests are listed in it.
+// FLAKY_REPORT names a file, the reruns are listed in it.
 package main
 
 import (
@@ -29,17 +24,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 )
 
-const (
-	maxReruns = 2
-
-	// maxFlakyTests bounds the time spent on reruns. More failures than this point to a bug rather than to load.
-	maxFlakyTests = 15
-)
+// maxReruns bounds the number of tests that are rerun. More than this point to a bug rather than to load.
+const maxReruns = 15
 
 func main() {
 	var report strings.Builder
@@ -53,23 +43,21 @@ func main() {
 	}
 }
 
-// run runs the tests that args select, prints their progress to out, and describes the flaky ones in report.
+// run runs the tests that args select, prints their progress to out, and lists the reruns in report.
 func run(args []string, out, report io.Writer) error {
 	switch {
 	case len(args) > 0 && args[0] == "gate":
 		return runGate(args[1:], out, report)
-	case len(args) > 0 && args[0] == "slow":
-		return runSlow(args[1:], out, report)
 	case len(args) > 2 && args[0] == "keep":
 		return keepBinary(args[1], args[2], args[3:])
 	}
 	packages, flags := splitArgs(args)
-	first, err := goTest(slices.Concat(packages, flags), out)
+	first, err := collectResults(goTest(packages, flags), firstRun, out)
 	if err != nil {
 		return err
 	}
 	fmt.Fprintln(out, first)
-	return rerunFailures(first, flags, out, report)
+	return judgeRun(first, flags, out, report)
 }
 
 func splitArgs(args []string) (packages, flags []string) {
@@ -83,50 +71,46 @@ func splitArgs(args []string) (packages, flags []string) {
 	return packages, flags
 }
 
-// rerunFailures returns an error unless every failure of the first run turns out to be flaky.
-func rerunFailures(first *results, flags []string, out, report io.Writer) error {
-	if err := first.definiteFailure(); err != nil {
+// judgeRun returns an error if a test has failed, or has requested a rerun and does not pass it.
+func judgeRun(first *results, flags []string, out, report io.Writer) error {
+	if err := first.checkFailures(); err != nil {
 		return err
 	}
-	if len(first.failures) > maxFlakyTests {
-		return fmt.Errorf("%d tests failed, which is too many to blame on load", len(first.failures))
+	if len(first.reruns) > maxReruns {
+		return fmt.Errorf("%d tests need a rerun, which is too many to blame on load", len(first.reruns))
 	}
-	for _, f := range first.failures {
-		rerun := slices.Concat([]string{f.pkg}, flags, []string{"-count=1", "-run=^" + regexp.QuoteMeta(f.test) + "$"})
-		reruns, err := rerunUntilPass(rerun, out)
+
+	for _, f := range first.reruns {
+		cmd := goTest([]string{f.pkg}, flags, []string{"-run=" + narrowPattern(flags, f.test)})
+		fmt.Fprintf(io.MultiWriter(out, report), "RERUN: %s %s %s\n", f.pkg, f.test, f.reason)
+		second, err := collectResults(cmd, lastRun, out)
 		if err != nil {
-			return fmt.Errorf("%s: %w", f.test, err)
+			return err
 		}
-		fmt.Fprintf(out, "FLAKY %s %s\n", f.pkg, f.test)
-		fmt.Fprintf(report, "FLAKY, failed in %d of %d runs: go test %s\n", reruns, reruns+1, strings.Join(rerun, " "))
+		if err := second.checkFailures(); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-// rerunUntilPass returns the number of runs that it took for a test to pass.
-func rerunUntilPass(args []string, out io.Writer) (int, error) {
-	for n := 1; n <= maxReruns; n++ {
-		fmt.Fprintf(out, "rerun %d of %d: go test %s\n", n, maxReruns, strings.Join(args, " "))
-		r, err := goTest(args, out)
-		if err != nil {
-			return 0, err
-		}
-		if err := r.definiteFailure(); err != nil {
-			return 0, err
-		}
-		if len(r.failures) == 0 {
-			return n, nil
+// narrowPattern returns a -run pattern for one test, which keeps the subtests that the flags select.
+func narrowPattern(flags []string, test string) string {
+	for _, flag := range flags {
+		if subtests, ok := strings.CutPrefix(flag, "-run="+test+"/"); ok {
+			return "^" + test + "$/" + subtests
 		}
 	}
-	return 0, fmt.Errorf("failed %d more times when run alone", maxReruns)
+	return "^" + test + "$"
 }
 
-func goTest(args []string, out io.Writer) (*results, error) {
-	return collectResults(exec.Command("go", append([]string{"test", "-json"}, args...)...), out)
+func goTest(args ...[]string) *exec.Cmd {
+	return exec.Command("go", append([]string{"test", "-json"}, slices.Concat(args...)...)...)
 }
 
-// collectResults runs a command that prints the events of go test -json.
-func collectResults(cmd *exec.Cmd, out io.Writer) (*results, error) {
+// collectResults runs a command that prints the events of go test -json. attempt is firstRun or lastRun.
+func collectResults(cmd *exec.Cmd, attempt string, out io.Writer) (*results, error) {
+	cmd.Env = append(cmd.Environ(), attempt)
 	cmd.Stderr = os.Stderr
 	events, err := cmd.StdoutPipe()
 	if err != nil {
@@ -142,7 +126,7 @@ func collectResults(cmd *exec.Cmd, out io.Writer) (*results, error) {
 	if err := cmd.Wait(); err != nil && len(r.failures) == 0 {
 		return nil, fmt.Errorf("go test: %w", err)
 	}
-	return r, keepLogs(os.Getenv("FLAKY_LOGS"), cmd, r.failures)
+	return r, keepLogs(os.Getenv("FLAKY_LOGS"), cmd, slices.Concat(r.failures, r.reruns))
 }
 
 // keepLogs appends the log of each failure to a file in dir that is named after the test. An empty dir keeps nothing.

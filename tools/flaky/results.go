@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,11 +10,16 @@ import (
 	"strings"
 )
 
+// These environment variables tell package natstest whether a test may request a rerun instead of failing.
+const (
+	firstRun = "NATSTEST_MAY_RERUN=true"
+	lastRun  = "NATSTEST_MAY_RERUN=false"
+)
+
 // Package natstest sets these test attributes.
 const (
-	attrScenario  = "scenario"
-	attrViolation = "violation"
-	attrDeferred  = "deferred"
+	attrRerun    = "rerun"
+	attrDeferred = "deferred"
 )
 
 // These are the values of attrDeferred.
@@ -36,11 +40,7 @@ type event struct {
 }
 
 // failure is a failed top-level test, or a package that failed outside its tests.
-type failure struct {
-	pkg, test string
-	log       string
-	definite  string // why a rerun cannot excuse the failure; empty if it can
-}
+type failure struct{ pkg, test, reason, log string }
 
 // deferral is a top-level test that the quick tier has skipped, in whole or in part.
 type deferral struct{ pkg, test, kind string }
@@ -50,6 +50,7 @@ type results struct {
 	passed     int
 	skipped    int
 	failures   []failure
+	reruns     []failure // the tests that have requested a rerun instead of failing
 	deferred   []deferral
 	allSkipped []string // the packages that passed after skipping every case
 }
@@ -62,17 +63,16 @@ func (r *results) add(other *results) {
 	r.passed += other.passed
 	r.skipped += other.skipped
 	r.failures = append(r.failures, other.failures...)
+	r.reruns = append(r.reruns, other.reruns...)
 }
 
-// definiteFailure returns an error if no rerun can make the run pass.
-func (r *results) definiteFailure() error {
+// checkFailures returns an error if a test has failed or none has run.
+func (r *results) checkFailures() error {
 	var errs []error
 	for _, f := range r.failures {
-		if f.definite != "" {
-			errs = append(errs, fmt.Errorf("%s: %s", strings.TrimSpace(f.pkg+" "+f.test), f.definite))
-		}
+		errs = append(errs, fmt.Errorf("%s %s", strings.TrimSpace(f.pkg+" "+f.test), f.reason))
 	}
-	if r.passed == 0 && len(r.failures) == 0 {
+	if r.passed+len(r.failures)+len(r.reruns) == 0 {
 		errs = append(errs, errors.New("no test ran"))
 	}
 	return errors.Join(errs...)
@@ -89,44 +89,15 @@ func (r *results) checkPackagesRan() error {
 
 // testRun collects the events of a top-level test and its subtests.
 type testRun struct {
-	log       strings.Builder
-	scenarios []string // the tests and subtests that are marked as scenarios
-	failed    []string
-	violation bool
-	deferred  string // the kind; a test with subtests of both kinds is a scenario
-}
-
-// isBelow reports whether the test name is a subtest of parent.
-func isBelow(name, parent string) bool { return strings.HasPrefix(name, parent+"/") }
-
-// definite returns why the failure of the test cannot be blamed on load, or "" if it can.
-func (t *testRun) definite() string {
-	switch {
-	case t.violation:
-		return "a delivery guarantee was violated"
-	case crash.MatchString(t.log.String()):
-		return "data race or panic"
-	}
-	for _, name := range t.failed {
-		excused := strings.HasPrefix(name, "Example")
-		for _, scenario := range t.scenarios {
-			excused = excused || name == scenario || isBelow(name, scenario)
-		}
-		for _, other := range t.failed {
-			excused = excused || isBelow(other, name) // A parent fails with its subtest, which is judged by itself.
-		}
-		if !excused {
-			return "failed, and does not depend on real time"
-		}
-	}
-	return ""
+	log      strings.Builder
+	rerun    string // why the test has requested a rerun
+	deferred string // the kind; a test with subtests of both kinds is a scenario
 }
 
 // packageRun collects the events of a package.
 type packageRun struct {
 	log        strings.Builder // output that belongs to no test
 	running    map[string]*testRun
-	failures   int
 	skipped    []string // tests and subtests
 	hasRunCase bool     // whether a test has passed that is more than the parent of skipped ones
 }
@@ -137,7 +108,7 @@ func (p *packageRun) recordOutcome(e event) {
 	case e.Action == "skip":
 		p.skipped = append(p.skipped, e.Test)
 	case e.Action == "pass" && !p.hasRunCase:
-		p.hasRunCase = !slices.ContainsFunc(p.skipped, func(name string) bool { return isBelow(name, e.Test) })
+		p.hasRunCase = !slices.ContainsFunc(p.skipped, func(name string) bool { return strings.HasPrefix(name, e.Test+"/") })
 	}
 }
 
@@ -181,31 +152,28 @@ func (r *results) addTestEvent(p *packageRun, e event, out io.Writer) {
 	switch {
 	case e.Action == "output" && !strings.HasPrefix(e.Output, "=== "):
 		t.log.WriteString(e.Output)
-	case e.Action == "attr" && e.Key == attrScenario:
-		t.scenarios = append(t.scenarios, e.Test)
-	case e.Action == "attr" && e.Key == attrViolation:
-		t.violation = true
+	case e.Action == "attr" && e.Key == attrRerun:
+		t.rerun = e.Value
 	case e.Action == "attr" && e.Key == attrDeferred && t.deferred != kindScenario:
 		t.deferred = e.Value
-	case e.Action == "fail":
-		t.failed = append(t.failed, e.Test)
 	}
 	p.recordOutcome(e)
-	if isSubtest {
+	if isSubtest || !slices.Contains([]string{"pass", "skip", "fail"}, e.Action) {
 		return
 	}
-	switch e.Action {
-	case "pass":
+
+	log := t.log.String()
+	switch {
+	case e.Action == "fail", t.rerun != "" && crash.MatchString(log):
+		r.failures = append(r.failures, failure{e.Package, top, "failed", log})
+		fmt.Fprint(out, shorten(log))
+	case t.rerun != "":
+		r.reruns = append(r.reruns, failure{e.Package, top, t.rerun, log})
+		fmt.Fprint(out, shorten(log))
+	case e.Action == "pass":
 		r.passed++
-	case "skip":
-		r.skipped++
-	case "fail":
-		f := failure{pkg: e.Package, test: top, log: t.log.String(), definite: t.definite()}
-		r.failures = append(r.failures, f)
-		p.failures++
-		fmt.Fprint(out, shorten(f.log))
 	default:
-		return
+		r.skipped++
 	}
 	if t.deferred != "" {
 		r.deferred = append(r.deferred, deferral{e.Package, top, t.deferred})
@@ -225,20 +193,13 @@ func (r *results) addPackageEvent(p *packageRun, e event, out io.Writer) {
 			r.allSkipped = append(r.allSkipped, e.Package)
 		}
 	case "fail":
-		reason := ""
-		var unfinished strings.Builder
 		for name, t := range p.running {
-			reason = "the test binary exited while tests were running"
+			r.failures = append(r.failures, failure{e.Package, name, "did not finish", t.log.String()})
 			fmt.Fprintf(out, "--- UNFINISHED: %s\n%s", name, shorten(t.log.String()))
-			unfinished.WriteString(t.log.String())
 		}
 		fmt.Fprint(out, shorten(p.log.String()))
-		if crash.MatchString(p.log.String()) {
-			reason = "data race or panic"
-		}
-		if reason != "" || p.failures == 0 {
-			log := unfinished.String() + p.log.String()
-			r.failures = append(r.failures, failure{pkg: e.Package, log: log, definite: cmp.Or(reason, "failed outside its tests")})
+		if !slices.ContainsFunc(r.failures, func(f failure) bool { return f.pkg == e.Package }) {
+			r.failures = append(r.failures, failure{e.Package, "", "failed outside its tests", p.log.String()})
 		}
 	}
 }

@@ -29,6 +29,9 @@ func Example() {
 
 func run(t *testing.T, name string, mark func(testing.TB)) {
 	mark(t)
+	if name == os.Getenv("LATE") && !strings.Contains(readHistory(), name) {
+		natstest.Latef(t, "the first run is too slow")
+	}
 	if err := record(name); err != nil {
 		t.Error(err)
 	}
@@ -37,15 +40,20 @@ func run(t *testing.T, name string, mark func(testing.TB)) {
 // record appends the name to the file HISTORY. The test that FAIL names fails in its first run, and the test that LEAK
 // names leaves a goroutine behind.
 func record(name string) error {
-	history, _ := os.ReadFile(os.Getenv("HISTORY")) // The file is missing in the first run.
-	if err := os.WriteFile(os.Getenv("HISTORY"), fmt.Appendln(history, name), 0o600); err != nil {
+	history := readHistory()
+	if err := os.WriteFile(os.Getenv("HISTORY"), []byte(history+name+"\n"), 0o600); err != nil {
 		return err
 	}
 	if name == os.Getenv("LEAK") {
 		go func() { select {} }()
 	}
-	if name == os.Getenv("FAIL") && !strings.Contains(string(history), name) {
+	if name == os.Getenv("FAIL") && !strings.Contains(history, name) {
 		return fmt.Errorf("scripted failure of %s", name)
 	}
 	return nil
+}
+
+func readHistory() string {
+	history, _ := os.ReadFile(os.Getenv("HISTORY")) // The file is missing in the first run.
+	return string(history)
 }
