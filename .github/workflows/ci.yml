@@ -7,6 +7,9 @@ on:
   schedule:
     - cron: "17 3 * * *"
   workflow_dispatch:
+    inputs:
+      reason:
+        description: To repeat failed steps, say why the machine was at fault.
 
 permissions:
   contents: read
@@ -14,6 +17,11 @@ permissions:
 jobs:
   test:
     # Pull requests and pushes run the gate, the nightly run is a hunt, and a manual run is the release check.
+    # A job may take six hours, so the release check has three in sequence, each of which resumes from the record.
+    strategy:
+      max-parallel: 1
+      matrix:
+        part: ${{ fromJSON(github.event_name == 'workflow_dispatch' && '[1, 2, 3]' || '[1]') }}
     runs-on: ubuntu-latest
     container:
       image: golang:1.26-bookworm
@@ -38,8 +46,9 @@ jobs:
         id: history
         with:
           path: ~/.cache/catga-*
-          key: history-${{ github.run_id }}-${{ github.run_attempt }} # A cache is immutable, so each run saves a new one.
-          restore-keys: history-
+          # A cache is immutable, so each job saves a new one.
+          key: history-${{ github.event_name }}-${{ github.run_id }}-${{ github.run_attempt }}-${{ matrix.part }}
+          restore-keys: history-${{ github.event_name }}-
       - uses: actions/setup-node@v4
         with:
           node-version: 20
@@ -49,11 +58,15 @@ jobs:
       - if: github.event_name == 'schedule'
         run: bash .ci/run hunt 180
       - if: github.event_name == 'workflow_dispatch'
-        run: bash .ci/run release
+        env:
+          REASON: ${{ matrix.part == 1 && inputs.reason || '' }}
+        run: timeout --foreground 330m bash .ci/run release || [ $? = 124 ]
+      - if: matrix.part == 3
+        run: bash .ci/run status
       - if: always()
         uses: actions/upload-artifact@v4
         with:
-          name: failures
+          name: failures-${{ matrix.part }}
           if-no-files-found: ignore
           include-hidden-files: true
           path: |
