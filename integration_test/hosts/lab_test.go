@@ -23,7 +23,7 @@ var keep = flag.String("history", "", "a file for the history, one JSON object p
 
 // lab is a network of hosts, and the history of what happens in it.
 type lab struct {
-	t      *testing.T
+	t      testing.TB
 	lan    *lan
 	hosts  []*host
 	random *rand.Rand
@@ -36,7 +36,7 @@ type lab struct {
 }
 
 // newNetwork returns a lab whose hosts run nothing yet.
-func newNetwork(t *testing.T, servers, nodes int) *lab {
+func newNetwork(t testing.TB, servers, nodes int) *lab {
 	t.Helper()
 	natstest.Scenario(t)
 	s := natstest.Seed()
