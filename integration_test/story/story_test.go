@@ -39,13 +39,13 @@ func runWeek(t *testing.T, start func(*testing.T) setup) {
 
 	w.step("a trickle begins, and continues all week")
 	w.startTraffic()
-	w.serveFor(8 * time.Second)
+	w.serveFor(16 * time.Second) // Of fewer than 40 requests, a copy would too often get an unfair share by chance.
 	w.recordUsualLatencies()
 	w.expectFairShares("call", "queue", "job")
 
 	w.step("a burst of long work arrives")
 	w.sendBurst(12)
-	w.expectFairShares("long message", "long job")
+	w.expectBurstIsShared()
 
 	w.step("a batch has one bad message", deadLetterWarning)
 	w.allowFromNowOn(finding("dead_new"), finding("kind_behind row.import"))
@@ -80,7 +80,7 @@ func runWeek(t *testing.T, start func(*testing.T) setup) {
 		w.step("the additional copies share the work")
 		w.serveFor(5 * time.Second)
 		w.sendBurst(30) // It is still running when the copies stop.
-		w.expectFairShares("long message", "long job")
+		w.expectBurstIsShared()
 
 		w.step("the service scales in", newConnection, taskMoved, slowdown)
 		w.stop(3, 4, 5, 6, 7, 8, 9)

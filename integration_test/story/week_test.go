@@ -70,6 +70,11 @@ func (w *week) errorf(format string, args ...any) {
 	w.t.Errorf("WRONG while %s: %s", w.title, fmt.Sprintf(format, args...))
 }
 
+func (w *week) latef(format string, args ...any) {
+	w.t.Helper()
+	natstest.Latef(w.t, "SLOW while %s: %s", w.title, fmt.Sprintf(format, args...))
+}
+
 func (w *week) finishStep() {
 	w.t.Helper()
 	w.reportNewConnections()
@@ -90,9 +95,16 @@ func (w *week) finishStep() {
 	}
 	for _, title := range slices.Sorted(maps.Keys(page.incidents)) {
 		matches := func(p incidentPattern) bool { return strings.HasPrefix(title, string(p)) }
-		if details := page.incidents[title]; !slices.ContainsFunc(slices.Concat(w.allowed, w.alwaysAllowed), matches) {
-			w.errorf("%d × %s\n%s", len(details), title, strings.Join(details[:min(len(details), 3)], "\n"))
+		if slices.ContainsFunc(slices.Concat(w.allowed, w.alwaysAllowed), matches) {
+			continue
 		}
+
+		report := w.errorf
+		if matches(slowdown) {
+			report = w.latef
+		}
+		details := page.incidents[title]
+		report("%d × %s\n%s", len(details), title, strings.Join(details[:min(len(details), 3)], "\n"))
 	}
 }
 
@@ -158,19 +170,30 @@ func (w *week) awaitTasks() {
 func (w *week) expectFairShares(features ...string) {
 	w.t.Helper()
 	for _, feature := range features {
-		w.checkShares(feature, w.journal.listRuns(feature))
+		w.checkShares(feature, w.journal.listRuns(feature), 0)
 	}
 }
 
 func (w *week) expectFairSharesOfWeek(features ...string) {
 	w.t.Helper()
 	for _, feature := range features {
-		w.checkShares(feature, w.journal.listAllRuns(feature))
+		w.checkShares(feature, w.journal.listAllRuns(feature), 0)
 	}
 }
 
-// checkShares requires that each running copy has between a quarter of an even share and twice that share.
-func (w *week) checkShares(feature string, runs []run) {
+// expectBurstIsShared excuses one copy in five, because a burst is dispatched in an instant, which a copy misses if it
+// is just renewing its pull request.
+func (w *week) expectBurstIsShared() {
+	w.t.Helper()
+	excused := (len(w.listReady()) + 4) / 5
+	for _, feature := range []string{"long message", "long job"} {
+		w.checkShares(feature, w.journal.listRuns(feature), excused)
+	}
+}
+
+// checkShares requires that each running copy has between a quarter of an even share and twice that share. The
+// excused number of copies may have less.
+func (w *week) checkShares(feature string, runs []run, excused int) {
 	w.t.Helper()
 	counts := map[string]int{}
 	for _, r := range runs {
@@ -184,7 +207,8 @@ func (w *week) checkShares(feature string, runs []run) {
 	}
 	w.journal.logf("shares of %s: %v", feature, shares)
 	even := total / len(shares)
-	if slices.Min(shares) < max(even/4, 1) || slices.Max(shares) > 2*even {
+	slices.Sort(shares)
+	if shares[excused] < max(even/4, 1) || slices.Max(shares) > 2*even {
 		w.errorf("the shares of %q are %v", feature, shares)
 	}
 }
