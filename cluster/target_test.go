@@ -27,8 +27,11 @@ func TestGatherWaitsForUnknownNodesTogether(t *testing.T) {
 			t.Errorf("%s: %v", a.Node, err)
 		}
 	}
-	if took := time.Since(begin); answers != len(ids) || took > 5*time.Second {
-		t.Errorf("%d answers after %v", answers, took)
+	if answers != len(ids) {
+		t.Errorf("got %d answers, want %d", answers, len(ids))
+	}
+	if took := time.Since(begin); took > 5*time.Second {
+		natstest.Latef(t, "Gather took %v, want at most 5 s", took)
 	}
 }
 

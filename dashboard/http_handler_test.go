@@ -13,11 +13,9 @@ import (
 )
 
 // serve serves the dashboard of a new cluster.
-func serve(t *testing.T, cfg Config) *httptest.Server {
+func serve(t *testing.T) *httptest.Server {
 	t.Helper()
-	srv := httptest.NewUnstartedServer(Handler(newShop(t).a, cfg))
-	srv.Config.WriteTimeout = time.Second
-	srv.Start()
+	srv := httptest.NewServer(Handler(newShop(t).a, Config{}))
 	t.Cleanup(srv.Close)
 	return srv
 }
@@ -25,7 +23,7 @@ func serve(t *testing.T, cfg Config) *httptest.Server {
 func allowAll(*http.Request, Action) error { return nil }
 
 func TestWithoutAuthorizeOnlyReadIsAllowed(t *testing.T) {
-	srv := serve(t, Config{})
+	srv := serve(t)
 	for path, want := range map[string]int{"dead/replay": 403, "dead/drop": 403, "kinds/job/pause": 403, "demo/kill": 404, "no/such/path": 404} {
 		r, err := http.Post(srv.URL+"/api/v1/"+path, "application/json", strings.NewReader("{}"))
 		if err != nil {
@@ -62,7 +60,7 @@ func TestGroupWithAnEmptyListOfLetters(t *testing.T) {
 }
 
 func TestFilesAreSentOnce(t *testing.T) {
-	srv := serve(t, Config{})
+	srv := serve(t)
 	first, err := http.Get(srv.URL + "/app.js")
 	if err != nil {
 		t.Fatal(err)
@@ -96,7 +94,11 @@ func TestGroupWithoutAKind(t *testing.T) {
 
 // The patches of the stream lead from one state to the next, also after the WriteTimeout of the server.
 func TestStreamOutlivesTheWriteTimeout(t *testing.T) {
-	srv := serve(t, Config{Authorize: allowAll})
+	srv := httptest.NewUnstartedServer(Handler(newShop(t).a, Config{Authorize: allowAll}))
+	srv.Config.WriteTimeout = time.Second
+	srv.Start()
+	t.Cleanup(srv.Close)
+
 	r, err := http.Get(srv.URL + "/api/v1/live")
 	if err != nil {
 		t.Fatal(err)

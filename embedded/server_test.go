@@ -270,7 +270,7 @@ func TestCloseTellsClients(t *testing.T) {
 		t.Error(err)
 	}
 	if took := time.Since(begin); took > 2*time.Second {
-		t.Errorf("took %v", took)
+		natstest.Latef(t, "took %v", took)
 	}
 	<-told
 	<-gone

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 func TestCallReachesItsTarget(t *testing.T) {
@@ -128,7 +129,7 @@ func TestCallsInProgressAtANodeThatIsLost(t *testing.T) {
 			took := time.Since(begin)
 			t.Logf("after %v", took.Round(time.Millisecond))
 			if took > c.most {
-				t.Errorf("after %v, %v at most", took, c.most)
+				natstest.Latef(t, "after %v, %v at most", took, c.most)
 			}
 		})
 	}

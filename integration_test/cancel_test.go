@@ -29,7 +29,7 @@ func cancelled(t *testing.T, what string, waits <-chan struct{}, verb func(ctx c
 	start := time.Now()
 	err := receive(t, result, what+" to return")
 	if took := time.Since(start); took > prompt+room {
-		t.Errorf("%s returned %v after its ctx had ended", what, took)
+		natstest.Latef(t, "%s returned %v after its ctx had ended", what, took)
 	}
 	return err
 }

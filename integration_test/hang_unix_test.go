@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 // TestProcessThatHangsIsLostAndComesBack: two seconds of silence are no death,
@@ -36,8 +37,11 @@ func TestProcessThatHangsIsLostAndComesBack(t *testing.T) {
 	ev := ending(t, events, "hangs")
 	took := time.Since(begin)
 	t.Logf("lost after %v", took.Round(time.Millisecond))
-	if ev.Kind != cluster.Lost || ev.Member.Reason != cluster.ReasonHung || took > 2*soon {
+	if ev.Kind != cluster.Lost || ev.Member.Reason != cluster.ReasonHung {
 		t.Errorf("after %v: %v %+v", took, ev.Kind, ev.Member)
+	}
+	if took > 2*soon {
+		natstest.Latef(t, "the node was lost after %v, want at most %v", took, 2*soon)
 	}
 	if err := watcher.Send(bounded(t), cluster.To("hangs"), note{"waits"}); err != nil {
 		t.Error(err)

@@ -252,8 +252,12 @@ func TestOptionsOfMessagesWithAKey(t *testing.T) {
 	}
 	begin := time.Now()
 	send("cancelled", nil, cluster.After(time.Second), cluster.ID("1"))
-	if err := n.Cancel(bounded(t), "1"); err != nil || time.Since(begin) >= time.Second {
-		t.Fatalf("the message was not canceled within its delay: %v", err)
+	err := n.Cancel(bounded(t), "1")
+	if took := time.Since(begin); took >= time.Second {
+		natstest.SetupFailedf(t, "Cancel returned after %v, when the message was already due", took)
+	}
+	if err != nil {
+		t.Fatalf("Cancel() = %v, want nil", err)
 	}
 	send("now", nil, cluster.ID("3"))
 	send("later", nil, cluster.After(2*time.Second), cluster.ID("2"))

@@ -162,8 +162,7 @@ func TestLockOfTheSameNode(t *testing.T) {
 func TestLongNameOfALock(t *testing.T) {
 	w := newWorld(t)
 	n := w.join(t, "n", nil)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-	defer cancel()
+	ctx := bounded(t)
 	for parts, fits := range map[int]bool{599: true, 1000: false} {
 		err := n.Lock(ctx, strings.Repeat("part.", parts)+"end", func(context.Context, cluster.Term) error { return nil })
 		if fits != (err == nil) || n.Conn().IsClosed() {

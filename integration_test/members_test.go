@@ -121,7 +121,7 @@ func TestNodesThatEndAreSeenByAll(t *testing.T) {
 			bound += 12 * time.Second
 		}
 		if took > bound {
-			t.Errorf("%s: seen by all after %v", c.id, took)
+			natstest.Latef(t, "%s: seen by all after %v", c.id, took)
 		}
 	}
 	for n, ends := range map[*cluster.Node]bool{leaves: true, closes: true, disconnected: false} {
@@ -189,7 +189,7 @@ func TestNodeIDIsRefusedWhileItsProcessLives(t *testing.T) {
 		t.Fatal(err)
 	}
 	if took := time.Since(begin); took > soon {
-		t.Errorf("taken over after %v", took)
+		natstest.Latef(t, "taken over after %v", took)
 	}
 	if ev := ending(t, events, "same"); ev.Kind != cluster.Lost || ev.Member.Incarnation != first.Incarnation {
 		t.Fatalf("%v %+v", ev.Kind, ev.Member)
@@ -220,7 +220,7 @@ func TestFirstNodeAfterACrashOfAllSeesNobodyElse(t *testing.T) {
 	first := w.join(t, "first", nil)
 	sees(t, first, "nobody else", func(v cluster.View) bool { return len(v.Members) == 1 && len(v.Offline) == len(crashes) })
 	if took := time.Since(begin); took > soon {
-		t.Errorf("after %v", took)
+		natstest.Latef(t, "after %v", took)
 	}
 }
 

@@ -58,7 +58,7 @@ func TestWorkOfAKilledNodeMoves(t *testing.T) {
 	}
 	// The server alone gives a message to another node after 15 s or more.
 	if took := time.Since(begin); took > soon {
-		t.Errorf("all work was done %v after the kill", took)
+		natstest.Latef(t, "all work was done %v after the kill", took)
 	}
 	noDeadLetters(t, sender)
 }

@@ -91,7 +91,7 @@ func TestRestrictedUserReadsTopicWhileAServerIsDown(t *testing.T) {
 			took = append(took, time.Since(start))
 		}
 		if slices.Sort(took); took[len(took)/2] > limit {
-			t.Errorf("the median read of %s should take less than %v", n.ID(), limit)
+			natstest.Latef(t, "the median read of %s should take less than %v", n.ID(), limit)
 		}
 		t.Log(n.ID(), took)
 	}

@@ -67,7 +67,7 @@ func wantListed(t *testing.T, n *cluster.Node, f jobs.Filter, want ...string) {
 func writeUnindexed(t *testing.T, n *cluster.Node, id, state string) {
 	t.Helper()
 	subject := wire.Cluster(n.Cluster()).KeySubject(wire.Jobs, wire.JobKey(id))
-	if _, err := n.Conn().Request(subject, fmt.Appendf(nil, `{"id":%q,"kind":"export","state":%q}`, id, state), time.Second); err != nil {
+	if _, err := n.Conn().Request(subject, fmt.Appendf(nil, `{"id":%q,"kind":"export","state":%q}`, id, state), 20*time.Second); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -91,7 +91,7 @@ func TestBrokenLifelineIsReplacedBeforeTheNextHeartbeat(t *testing.T) {
 		return h.Lifeline != nil && h.Lifeline.Server == r.nc.ConnectedServerId()
 	})
 	if took := time.Since(restarted); took >= schema.HeartbeatInterval {
-		t.Errorf("that has taken %v", took)
+		natstest.Latef(t, "that has taken %v", took)
 	}
 }
 

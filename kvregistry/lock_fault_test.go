@@ -82,13 +82,15 @@ func TestLateWriteOfALock(t *testing.T) {
 	for _, o := range others {
 		o.Resume()
 	}
-	ctx, cancel = context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel = context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	begin := time.Now()
 	if err := b.Lock(ctx, "name", 1, func(context.Context, *kvregistry.Term) error { return nil }); err != nil {
 		t.Error(err)
 	}
-	t.Log("the next node has it after", time.Since(begin))
+	if took := time.Since(begin); took > 5*time.Second {
+		natstest.Latef(t, "the next node acquired the lock after %v, want at most 5 s", took)
+	}
 }
 
 // A machine has a node and the NATS server with the leader of the store, and its network is cut. For a while,

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -38,9 +39,7 @@ func TestSurplusAndMissingServersAreNamed(t *testing.T) {
 	}
 	expect := func(command, text string) {
 		t.Helper()
-		natstest.Eventually(t, command+" says "+text, func() bool {
-			return strings.Contains(catga(ctx, "", command, "--output=json", "--server", url).out, text)
-		})
+		(&shop{url: url}).eventually(t, regexp.QuoteMeta(text), command, "--output=json")
 	}
 	remove := func(b *background, name string) {
 		t.Helper()

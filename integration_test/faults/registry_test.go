@@ -221,7 +221,7 @@ func TestCrashWhileItsServerStandsStill(t *testing.T) {
 	}
 	t.Logf("crashes were seen after %v", took)
 	if slices.Min(took) > most { // an election may fail once
-		t.Errorf("crashes were seen after %v, %v at most", took, most)
+		natstest.Latef(t, "crashes were seen after %v, %v at most", took, most)
 	}
 }
 
@@ -295,6 +295,6 @@ func TestCrashBehindALoadBalancer(t *testing.T) {
 	balanced, direct := crash(balancer.url), crash(servers[2].URL())
 	t.Logf("a crash is seen after %v behind a load balancer, after %v without one", balanced, direct)
 	if balanced > direct+5*time.Second {
-		t.Errorf("a crash is seen after %v behind a load balancer, after %v without one", balanced, direct)
+		natstest.Latef(t, "a crash is seen after %v behind a load balancer, after %v without one", balanced, direct)
 	}
 }

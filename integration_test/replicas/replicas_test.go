@@ -261,7 +261,7 @@ func TestSilentMachine(t *testing.T) {
 	for name, after := range s.measure(t) {
 		t.Logf("%s: %v before, %v after", name, before[name], after)
 		if after > 2*before[name]+500*time.Millisecond { // The constant allows for a busy machine.
-			t.Errorf("%s took %v, and only %v before the machine fell silent", name, after, before[name])
+			natstest.Latef(t, "%s took %v, and only %v before the machine fell silent", name, after, before[name])
 		}
 	}
 }

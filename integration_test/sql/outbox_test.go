@@ -38,7 +38,7 @@ func TestCommittedMessagesAreSent(t *testing.T) {
 		slices.Sort(took)
 		t.Logf("from the commit to the handler: p50 %v, max %v", took[len(took)/2], took[len(took)-1])
 		if took[len(took)/2] > 250*time.Millisecond { // as if nobody had looked into the table at once
-			t.Error("messages wait in the table")
+			natstest.Latef(t, "messages wait in the table")
 		}
 		tx, err := db.BeginTx(t.Context(), nil)
 		if err != nil {

@@ -76,7 +76,7 @@ func TestLatencyAfterCommit(t *testing.T) {
 		median := took[len(took)/2]
 		t.Logf("commit %v after Send: the handler starts after %v", open, median)
 		if median > 250*time.Millisecond {
-			t.Error("messages wait for the idle poll")
+			natstest.Latef(t, "messages wait for the idle poll")
 		}
 	}
 }

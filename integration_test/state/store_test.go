@@ -400,7 +400,11 @@ func TestCallsEndWhileNATSHangs(t *testing.T) {
 
 // Hundreds change one value at the same moment, and each change counts. In one process, none has to begin again.
 func TestManyChangeOneValue(t *testing.T) {
-	t.Parallel()
+	natstest.Heavy(t)
+	natstest.Bubble(t, changeOneValue) // In real time, the timeout of an update would measure the machine.
+}
+
+func changeOneValue(t *testing.T) {
 	nc := natstest.Memory(t).Dial(t)
 	const each = 6
 	for _, c := range []struct{ processes, callers int }{{1, 300}, {50, 1}} {

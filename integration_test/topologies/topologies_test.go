@@ -231,7 +231,7 @@ func TestReconnectBeginsWithTheBalancer(t *testing.T) {
 		fastest = min(fastest, time.Since(dropped))
 	}
 	if fastest >= 500*time.Millisecond { // That is the timeout for one advertised address.
-		t.Errorf("the fastest reconnect has taken %v", fastest)
+		natstest.Latef(t, "the fastest reconnect has taken %v", fastest)
 	}
 }
 

@@ -32,9 +32,7 @@ func createStream(t *testing.T, nc *nats.Conn, c jetstream.StreamConfig) (jetstr
 	js, err := jetstream.New(nc)
 	must(t, err)
 	c.Name, c.Subjects, c.AllowDirect = "S", []string{"s.>"}, true
-	s, err := js.CreateStream(t.Context(), c)
-	must(t, err)
-	return js, s
+	return js, natstest.CreateStream(t, js, c)
 }
 
 // fillStream stores 30 messages, alternately under s.a and s.b, removes some, and returns the sequences of the rest.
@@ -159,7 +157,7 @@ func TestSilentReplicaCostsMilliseconds(t *testing.T) {
 		}
 	}
 	if took := time.Since(start); took > 5*natsio.RequestTimeout {
-		t.Errorf("%d requests took %v", requests.Load(), took)
+		natstest.Latef(t, "%d requests took %v", requests.Load(), took)
 	}
 }
 

@@ -38,6 +38,6 @@ func TestCloseWhileNATSHangs(t *testing.T) {
 	begin := time.Now()
 	k.Close()
 	if took := time.Since(begin); took > requestTimeout/2 {
-		t.Errorf("Close took %v", took)
+		natstest.Latef(t, "Close took %v", took)
 	}
 }

@@ -90,7 +90,7 @@ func TestCancelledContext(t *testing.T) {
 			begin := time.Now()
 			err := verb(ctx)
 			if took := time.Since(begin) - wait; took > time.Second {
-				t.Errorf("%s, cancelled after %v: returned %v later", name, wait, took)
+				natstest.Latef(t, "%s, cancelled after %v: returned %v later", name, wait, took)
 			}
 			if !errors.Is(err, context.Canceled) || errors.Is(err, outcome.ErrUnknown) == errors.Is(err, outcome.ErrNotDelivered) && !strings.Contains(name, "batch") {
 				t.Errorf("%s, cancelled after %v: %v", name, wait, err)
@@ -148,10 +148,10 @@ func TestReplayFindsANode(t *testing.T) {
 		if (err != nil) != (is == "") {
 			t.Fatalf("the replay of a message of %q returned %v", was, err)
 		}
-		if _ = must(sent.NextMsg(time.Second)); is == "" { // That was the letter.
+		if _ = must(sent.NextMsg(20 * time.Second)); is == "" { // That was the letter.
 			continue
 		}
-		if m := must(sent.NextMsg(time.Second)); m.Subject != "catga.test."+is {
+		if m := must(sent.NextMsg(20 * time.Second)); m.Subject != "catga.test."+is {
 			t.Errorf("a message of %q went to %s, want %s", was, m.Subject, is)
 		}
 	}

@@ -231,7 +231,7 @@ func longHandlerWhileLaterIsFull(t *testing.T) {
 			err = q.Send(t.Context(), msgstore.Message{To: msgstore.Any, Kind: "k", After: time.Hour, Data: make([]byte, size)})
 		}
 	}
-	time.Sleep(4 * time.Second) // The first standby would have come due by then.
+	time.Sleep(2 * longAfter) // The first standby would have come due by then.
 	if n := ran.of("long"); n != 1 {
 		natstest.Violationf(t, "it ran %d times", n)
 	}

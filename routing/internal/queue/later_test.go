@@ -27,7 +27,11 @@ func TestDelayAndCancel(t *testing.T) {
 	delay(msgstore.Any, "cancelled", 500*time.Millisecond)
 	delay(msgstore.Any, "moved", time.Hour)
 	delay(msgstore.Any, "moved", 500*time.Millisecond)
-	if err := q.Cancel(t.Context(), "cancelled"); err != nil {
+	err := q.Cancel(t.Context(), "cancelled")
+	if took := time.Since(start); took >= 500*time.Millisecond {
+		natstest.SetupFailedf(t, "Cancel returned after %v, when the message may have been due", took)
+	}
+	if err != nil {
 		t.Error(err)
 	}
 	if err := q.Cancel(t.Context(), "cancelled"); !errors.Is(err, outcome.ErrNotDelayed) {

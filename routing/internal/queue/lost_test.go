@@ -48,7 +48,7 @@ func TestReleaseOfAKilledNode(t *testing.T) {
 	natstest.Eventually(t, "all run", func() bool { return ran.len() == 20 })
 	t.Logf("the messages ran elsewhere after %v", time.Since(start))
 	if time.Since(start) > 5*time.Second {
-		t.Error("they came again after the ack wait")
+		natstest.Latef(t, "they came again after the ack wait")
 	}
 	// What runs twice does so when the server has waited for the 300 ms of the release.
 	time.Sleep(500 * time.Millisecond) // The shortened ack deadline must pass.
@@ -175,7 +175,7 @@ func TestReleaseWhileAllPlacesAreBusy(t *testing.T) {
 	close(finish)
 	natstest.Eventually(t, "it runs elsewhere", func() bool { return ran.of("slow") > 0 })
 	if took := time.Since(begin); took > 5*time.Second {
-		t.Errorf("it waited for %v although there were free places", took)
+		natstest.Latef(t, "it waited for %v although there were free places", took)
 	}
 	holds(t, url, "WORK", 0)
 }
@@ -266,7 +266,7 @@ func load(t *testing.T, q *queue.Queue, to msgstore.Target, pause time.Duration,
 		}
 		t.Logf("all %d messages to %s had run after %v", sent.len(), to, time.Since(begin))
 		if time.Since(begin) > 10*time.Second {
-			t.Error("some came again after the ack wait")
+			natstest.Latef(t, "some came again after the ack wait")
 		}
 	}
 }
@@ -354,9 +354,12 @@ func TestLongHandler(t *testing.T) {
 	t.Run("LATER is full", func(t *testing.T) { t.Parallel(); longHandlerWhileLaterIsFull(t) })
 }
 
+// longAfter is when a standby comes due. A node that stalls for two thirds of it rightly has its message redelivered.
+const longAfter = 3 * time.Second
+
 // crampedConfig returns the configuration of a node with small streams, for which a handler soon counts as long-running.
 func crampedConfig(node string) config {
-	return config{Node: node, Streams: provision.Options{MaxBytes: 4 << 20}, LongAfter: 1500 * time.Millisecond}
+	return config{Node: node, Streams: provision.Options{MaxBytes: 4 << 20}, LongAfter: longAfter}
 }
 
 // fillHalfOfWork sends messages whose space is needed once they are handled.
@@ -391,7 +394,7 @@ func longHandler(t *testing.T) {
 	send(t, q, msgstore.Any, "long")
 	fillHalfOfWork(t, q)
 	holds(t, url, "WORK", 0)
-	time.Sleep(2 * time.Second) // A standby that is not replaced would come due by then.
+	time.Sleep(longAfter + time.Second) // A standby that is not replaced would come due by then.
 	if ran.of("long") != 1 {
 		t.Error("the copy ran although the node lives")
 	}

@@ -83,7 +83,7 @@ func TestKilledProcess(t *testing.T) {
 			}
 			t.Log("they ran elsewhere after", time.Since(start))
 			if time.Since(start) > 12*time.Second {
-				t.Error("they ran after the ack wait")
+				natstest.Latef(t, "they ran after the ack wait")
 			}
 		})
 	}

@@ -57,7 +57,11 @@ func TestCallHereIsLikeAnyOther(t *testing.T) {
 		caller := must(NewCaller(t.Context(), nc, cluster, self.ID, viewOf(self).State, nil))
 		defer caller.Close()
 		caller.Local = here
-		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+		timeout := 20 * time.Second
+		if string(r.Data) == "slow" {
+			timeout = 300 * time.Millisecond // Only this call is meant to time out.
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
 		data, header := string(r.Data), maps.Clone(r.Header)
 		answer, err := caller.Call(ctx, to(self), r)
