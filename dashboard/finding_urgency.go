@@ -15,6 +15,9 @@ const urgentAge = 5 * time.Minute
 
 const urgentSteps = int(urgentAge / cluster.HistoryStep)
 
+// arrivalTime is how long a sender may take to store one batch.
+const arrivalTime = time.Minute
+
 // listObsoleteSchedules returns the schedules that have sent the whole backlog of a kind without a handler. It returns none if a
 // node with that handler was lost and has no successor, because no deployment has removed the handler then.
 func listObsoleteSchedules(s *State, kind string) []string {
@@ -70,6 +73,27 @@ func hasStableHandler(s *State, kind string) bool {
 	})
 }
 
+// omitArrival returns a history without the sizes that were recorded before the backlog had arrived, given the age of its
+// oldest message. A node starts the first message of a batch while the rest is still being sent. If that handler runs for
+// minutes, the next size is the first complete one, and would look like growth.
+func omitArrival(history []cluster.Point, oldest time.Duration) []cluster.Point {
+	stepsSinceArrival := int((oldest - arrivalTime) / cluster.HistoryStep)
+	history = slices.Clone(history)
+
+	isIncomplete := false
+	for s := len(history) - 1 - stepsSinceArrival; s >= 0; s-- {
+		p := &history[s]
+		hasStartedMessage := p.Waiting > 0 || p.Waited > 0
+		if hasStartedMessage && p.Waited < arrivalTime {
+			isIncomplete = true // Any earlier size belongs to this arrival too, or to a backlog that has drained.
+		}
+		if isIncomplete {
+			p.Waiting = 0
+		}
+	}
+	return history
+}
+
 // isShrinking compares the peaks of a backlog in the two halves of the last urgentAge. Rates would not do, because long
 // handlers finish nothing for minutes, and an overload that arrives in bursts shrinks between them.
 func isShrinking(history []cluster.Point) bool {
@@ -79,7 +103,7 @@ func isShrinking(history []cluster.Point) bool {
 		earlier = slices.Insert(earlier, 0, before[len(before)-1])
 	}
 	switch {
-	case len(earlier) == 0 && len(later) > 0: // The nodes have restarted, so only growth is evidence.
+	case len(earlier) == 0 && len(later) > 0: // The backlog or the nodes are new, so only growth is evidence.
 		return later[len(later)-1] <= later[0]
 	case !slices.ContainsFunc(history[start:], func(p cluster.Point) bool { return p.Done > 0 }):
 		return false

@@ -66,6 +66,60 @@ func TestOldBacklogIsSevereUnlessItShrinks(t *testing.T) {
 	}
 }
 
+// The first long run begins when only a part of the batch is stored.
+func TestArrivalOfABatchIsNoGrowth(t *testing.T) {
+	natstest.Heavy(t)
+	runScene(t, func(s *scene) {
+		n := s.Node("shop-1", func(n *cluster.Node) {
+			cluster.Handle(n, func(ctx context.Context, _ *cluster.Msg[job]) error {
+				natsio.Sleep(ctx, 4*time.Minute)
+				return nil
+			}, cluster.Concurrency(1), cluster.TimeLimit(time.Hour))
+		})
+		s.must(n.Pause(job{}.Kind()))
+		s.wait(time.Second)
+		s.send(5, cluster.Any())
+		s.must(n.Resume(job{}.Kind()))
+		s.wait(5 * time.Second)
+		s.send(45, cluster.Any())
+
+		s.wait(urgentAge)
+		s.wantLevel(codeKindBehind, "warn")
+	})
+}
+
+func TestTrendIgnoresOnlyTheArrival(t *testing.T) {
+	// The times are in seconds since the oldest waiting message was sent.
+	type sample struct{ at, size, waited int }
+
+	for name, c := range map[string]struct {
+		samples []sample
+		now     int
+		want    bool
+	}{
+		"batch":                       {[]sample{{0, 1, 0}, {240, 48, 240}}, 330, true},
+		"batch late in a run":         {[]sample{{0, 1, 0}, {240, 48, 240}}, 450, true},
+		"batch that arrives slowly":   {[]sample{{0, 1, 0}, {30, 20, 30}, {240, 47, 240}}, 330, true},
+		"batch after another one":     {[]sample{{-300, 1, 200}, {0, 0, 1}, {240, 48, 240}}, 330, true},
+		"overload of long runs":       {[]sample{{0, 1, 0}, {240, 48, 240}, {480, 96, 480}}, 490, false},
+		"steady overload":             {[]sample{{20, 48, 310}, {260, 49, 320}}, 330, false},
+		"stuck key beside quick ones": {[]sample{{0, 1, 0}, {120, 20, 0}, {300, 50, 0}}, 330, false},
+		"hung handler":                {[]sample{{0, 1, 0}}, 330, false},
+	} {
+		now := time.Duration(c.now) * time.Second
+		history := make([]cluster.Point, cluster.HistorySteps)
+		for _, s := range c.samples {
+			age := now - time.Duration(s.at)*time.Second
+			step := len(history) - 1 - int(age/cluster.HistoryStep)
+			history[step] = cluster.Point{Done: 1, Waiting: uint64(s.size), Waited: time.Duration(s.waited) * time.Second}
+		}
+
+		if got := isShrinking(omitArrival(history, now)); got != c.want {
+			t.Errorf("%s: isShrinking() = %v, want %v", name, got, c.want)
+		}
+	}
+}
+
 func TestOldMailIsSevereUnlessItShrinks(t *testing.T) {
 	natstest.Heavy(t)
 	runScene(t, func(s *scene) {

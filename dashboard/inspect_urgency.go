@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natsio/access"
@@ -39,7 +40,8 @@ func (i *Inspector) examineBacklogs(ctx context.Context, s *State, known urgency
 			if was, ok := known.shrinking[name]; ok {
 				u.shrinking[name] = was
 			} else if history, err := readHistory(); err == nil {
-				u.shrinking[name] = isShrinking(mergeBacklogs(history, name))
+				oldest := time.Duration(k.OldestMS) * time.Millisecond
+				u.shrinking[name] = isShrinking(omitArrival(mergeBacklogs(history, name), oldest))
 			}
 		}
 	}
