@@ -97,6 +97,7 @@ func (f *routeFilter) stopAndCut(t *testing.T) []Config {
 }
 
 func TestStartWaitsForTheRoutesOfClients(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	filter := &routeFilter{sparesRaft: true}
 	cfgs := filter.stopAndCut(t)
@@ -109,6 +110,7 @@ func TestStartWaitsForTheRoutesOfClients(t *testing.T) {
 }
 
 func TestMissingRouteCausesAWarningAndNoVacancy(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	cfgs := new(routeFilter).stopAndCut(t)
 
