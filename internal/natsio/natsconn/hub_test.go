@@ -2,6 +2,7 @@ package natsconn
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/nats-io/nats.go"
 
@@ -48,4 +49,35 @@ func TestHubSharesSubscriptions(t *testing.T) {
 		t.Errorf("%d subscriptions are left", n)
 	}
 	subscribe("x.*", "x.a", a)()
+}
+
+func TestHubFeedsEverySubscriberOfASubject(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		nc := natstest.Memory(t).Dial(t)
+		hub := NewHub(nc)
+		feeds := make([]chan *nats.Msg, 3)
+		stops := make([]func(), len(feeds))
+		for i := range feeds {
+			feeds[i] = make(chan *nats.Msg, len(feeds))
+			stop, err := hub.Subscribe("x.*", "x.a", feeds[i])
+			if err != nil {
+				t.Fatal(err)
+			}
+			stops[i] = stop
+		}
+
+		for _, stop := range stops {
+			if err := nc.Publish("x.a", nil); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			stop()
+		}
+
+		for i, feed := range feeds {
+			if len(feed) != i+1 {
+				t.Errorf("feed %d got %d messages, want %d", i, len(feed), i+1)
+			}
+		}
+	})
 }
