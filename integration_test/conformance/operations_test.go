@@ -33,7 +33,7 @@ var (
 	lostCall       = exception{[]error{cluster.ErrUnknown}, "a call is not repeated after an unknown outcome"}
 	oneRound       = exception{[]error{cluster.ErrUnknown, cluster.ErrNotDelivered}, "each node is called once"}
 	boundedWait    = exception{[]error{context.DeadlineExceeded}, "it gives NATS one second more than the caller's wait"}
-	lostConnection = exception{[]error{nats.ErrDisconnected}, "Leave gives up if the connection is lost and no handler is running"}
+	lostConnection = exception{[]error{nats.ErrDisconnected}, "Leave gives up if the connection is lost and it has nothing to confirm"}
 )
 
 // exceptions lists the rows whose documentation says that they do not wait for the end of a trouble.
@@ -49,8 +49,7 @@ var exceptions = map[string]exception{
 	"cluster.Node.Leave":        lostConnection,
 	"cluster.Node.Run":          lostConnection,
 
-	"cluster.Node.PauseKind with a worker":  {[]error{cluster.ErrUnconfirmed}, "it reports the nodes that have not confirmed it"},
-	"cluster.Node.Leave right after an ack": {nil, "it reports an ack that NATS has not confirmed within 2 s"},
+	"cluster.Node.PauseKind with a worker": {[]error{cluster.ErrUnconfirmed}, "it reports the nodes that have not confirmed it"},
 
 	"cluster.Node.Lock without waiting":           boundedWait,
 	"cluster.Node.Lock of a half-taken semaphore": boundedWait,

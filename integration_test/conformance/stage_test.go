@@ -65,23 +65,32 @@ func overtakeRealClock() { pass(100 * 365 * 24 * time.Hour) }
 
 func newStandaloneStage(t *testing.T, cfg testbed.Config) (*stage, *testbed.Server) {
 	t.Helper()
+	s, server := newEmptyStandaloneStage(t, cfg)
+	s.startNodes()
+	return s, server
+}
+
+func newEmptyStandaloneStage(t *testing.T, cfg testbed.Config) (*stage, *testbed.Server) {
+	t.Helper()
 	overtakeRealClock()
 	server, err := testbed.Start(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(server.Close)
-	return newStage(t, server, server.NewLink("nodes"), ""), server
+	return newEmptyStage(t, server, server.NewLink("nodes"), ""), server
 }
 
-func newStage(t *testing.T, network trapper, link *testbed.Link, urls string) *stage {
+func newEmptyStage(t *testing.T, network trapper, link *testbed.Link, urls string) *stage {
 	t.Helper()
 	// The slowest elections of a stock server outlast the default lease.
 	config := cluster.Config{Cluster: "test", MaxBytes: 8 << 20, Lease: 30 * time.Second, Log: slog.New(slog.DiscardHandler)}
-	s := &stage{lab: &lab{t: t, ctx: t.Context(), config: config}, network: network, link: link, urls: urls, arrange: func() {}}
+	return &stage{lab: &lab{t: t, ctx: t.Context(), config: config}, network: network, link: link, urls: urls, arrange: func() {}}
+}
 
+func (s *stage) startNodes() {
 	setup := &cell{stage: s, name: "the stage"}
-	t.Cleanup(setup.cleanUp)
+	s.t.Cleanup(setup.cleanUp)
 	s.worker = setup.addNode(first)
 	s.registerHandlers()
 	s.must(s.worker.Join(s.ctx))
@@ -95,7 +104,6 @@ func newStage(t *testing.T, network trapper, link *testbed.Link, urls string) *s
 	s.store, err = state.Open[int](s.ctx, s.node, "numbers")
 	s.must(err)
 	pass(5 * time.Second)
-	return s
 }
 
 func (s *stage) registerHandlers() {

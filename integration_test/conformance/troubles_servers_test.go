@@ -44,38 +44,48 @@ func TestTroublesOfThreeServers(t *testing.T) {
 func runOnThreeServers(t *testing.T, name string, trouble func(*stage, *testbed.Cluster)) {
 	t.Run(name, func(t *testing.T) {
 		natstest.Bubble(t, func(t *testing.T) {
-			t.Cleanup(func() { pass(time.Minute) }) // Stopped servers leave goroutines that wait for a timer.
-			overtakeRealClock()
-			servers, err := testbed.StartCluster(t.Context(), testbed.ClusterConfig{
-				Config:       testbed.Config{Dir: t.TempDir()},
-				Servers:      3,
-				Cores:        4,
-				Configure:    func(int, *server.Options) {},
-				RouteLatency: func() time.Duration { return 200 * time.Microsecond },
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(servers.Close)
-
-			link := servers.NewLink("nodes")
-			t.Cleanup(machine.Enter(machine.Machine{Network: servers.Behind(link)}))
-			s := newStage(t, servers, link, servers.URLs())
+			s, servers := newEmptyClusterStage(t)
+			s.startNodes()
 			s.arrange = func() { assignRoles(s, servers) }
 			s.runTrouble(func() { trouble(s, servers) })
 		})
 	})
 }
 
-// assignRoles moves the leaders to server 1, the calling node to server 2 and the worker to server 3. Without that, a
-// server would have neither leaders nor clients after its first restart.
-func assignRoles(s *stage, servers *testbed.Cluster) {
+func newEmptyClusterStage(t *testing.T) (*stage, *testbed.Cluster) {
+	t.Helper()
+	t.Cleanup(func() { pass(time.Minute) }) // Stopped servers leave goroutines that wait for a timer.
+	overtakeRealClock()
+	servers, err := testbed.StartCluster(t.Context(), testbed.ClusterConfig{
+		Config:       testbed.Config{Dir: t.TempDir()},
+		Servers:      3,
+		Cores:        4,
+		Configure:    func(int, *server.Options) {},
+		RouteLatency: func() time.Duration { return 200 * time.Microsecond },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(servers.Close)
+
+	link := servers.NewLink("nodes")
+	t.Cleanup(machine.Enter(machine.Machine{Network: servers.Behind(link)}))
+	return newEmptyStage(t, servers, link, servers.URLs()), servers
+}
+
+func moveLeadersToFirstServer(s *stage, servers *testbed.Cluster) {
 	for range 8 { // Each step down picks one of the two other servers.
 		for _, number := range []int{2, 3} {
 			s.must(servers.Peer(number).StepDown())
 			pass(200 * time.Millisecond)
 		}
 	}
+}
+
+// assignRoles moves the leaders to server 1, the calling node to server 2 and the worker to server 3. Without that, a
+// server would have neither leaders nor clients after its first restart.
+func assignRoles(s *stage, servers *testbed.Cluster) {
+	moveLeadersToFirstServer(s, servers)
 
 	for i, n := range []*cluster.Node{s.node, s.worker} {
 		for n.Conn().ConnectedServerName() != servers.Peer(i+2).Running().Name() {

@@ -63,8 +63,13 @@ var coreBugs = []bug{
 	},
 	{
 		name: "leave-drops-calls", feature: "shutdown", features: "only,send,any,nodes,faults,storm,leave,calls",
-		under: "routing", function: "internals.DrainServingCalls",
-		new: "if $on { return nil }",
+		under: "cluster", function: "departure.run",
+		old: "d.awaited.Store(steps[0].awaited)", new: "$0; if $on { steps = slices.Delete(steps, 4, 7) }",
+	},
+	{
+		name: "flush-gives-up", feature: "shutdown", program: "stall-during-leave",
+		under: "routing/internal/dispatch", function: "Flush.Run",
+		old: "err := f.checkOnce(ctx)", new: "$0; if $on && errors.Is(err, context.DeadlineExceeded) { return nil }",
 	},
 	{
 		name: "leave-skips-drain", feature: "shutdown", features: "only,send,any,nodes,faults,storm,leave,work",

@@ -45,8 +45,8 @@ var ownerBugs = []bug{
 	},
 	{
 		name: "leader-delays-drain", feature: "shutdown", features: "only,send,any,nodes,faults,storm,leave,locks",
-		under: "cluster", function: "Node.Leave",
-		old: "n.leaders.cancel(ErrLeaving)", new: "$0; if $on { n.leaders.wait(leave.Done()) }",
+		under: "cluster", function: "departure.resignLeaderships",
+		old: "d.leaders.cancel(ErrLeaving)", new: "$0; if $on { d.leaders.wait(ctx.Done()) }",
 	},
 	{
 		name: "leave-abandons-holder", feature: "locks", features: "only,send,any,nodes,faults,storm,leave,sessions",

@@ -64,24 +64,21 @@ func (m *message) retryState(now time.Time) retryState {
 	return retryState{m.failures, m.crashes, int(max(m.retryAt.Sub(now), 0).Milliseconds())}
 }
 
-// markDone records finished messages and reports whether that changed the checkpoint. It returns false for ok if one of
-// them is beyond what the checkpoint covers.
-func (p *checkpoint) markDone(done map[uint64]finishedRun) (changed, ok bool) {
-	ok = true
+// markDone records finished messages and reports whether that changed the checkpoint. It skips those that are
+// beyond what the checkpoint covers.
+func (p *checkpoint) markDone(done map[uint64]finishedRun) (changed bool) {
 	var lanes flow.Progress
 	if p.Lanes.At != 0 {
 		lanes = p.progress()
 	}
 	for seq, run := range done {
 		if lanes.At != 0 && lanes.IsWaiting(seq, run.lane) {
-			ok = false
 			continue
 		}
 		if _, marked := p.Marks.lookup(seq, run.kind, run.keyHash); seq <= p.Read || marked {
 			continue
 		}
 		if seq > p.Marks.Kinds[run.kind] {
-			ok = false
 			continue
 		}
 		p.Marks.Keys[run.keyHash], changed = keyMark{From: seq + 1}, true
@@ -99,7 +96,7 @@ func (p *checkpoint) markDone(done map[uint64]finishedRun) (changed, ok bool) {
 		open = append(open, seq)
 	}
 	p.Open, p.Tries = encodeDeltas(open), left
-	return changed, ok
+	return changed
 }
 
 // checkpointSubject returns the subject of the partition's checkpoint.

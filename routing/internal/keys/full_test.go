@@ -121,7 +121,9 @@ func TestLeaveWithAFullStream(t *testing.T) {
 	if err := errors.Join(n.server.Drain(t.Context()), n.server.Unsubscribe(t.Context())); err != nil {
 		t.Error(err)
 	}
-	n.FlushCheckpoints(t.Context())
+	if err := n.FlushCheckpoints(t.Context()); err != nil {
+		t.Error(err)
+	}
 	n.end(members.Left)
 	n = l.join(t, "n", handle)
 	natstest.Eventually(t, "all are done", func() bool {

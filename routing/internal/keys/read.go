@@ -59,6 +59,7 @@ func (d *dispatcher) addToKey(m read.Message) {
 	}
 	if checkpointed || done {
 		d.queues.addFinished(kind, m.Seq)
+		d.dirty = d.dirty || !checkpointed // A leaving worker waits for a checkpoint with its result.
 		return
 	}
 	d.queues.add(msg)

@@ -60,9 +60,12 @@ const (
 	minEntryBytes = 12 // of a lane's head; listing more entries than this allows would be wasted work
 )
 
+// maxEntries returns how many entries each part of a checkpoint of maxBytes may have.
+func maxEntries(maxBytes int) int { return min(maxListed, maxBytes/minEntryBytes) }
+
 // fitSnapshot returns the first checkpoint of at most maxBytes that take returns for a falling limit of entries.
 func fitSnapshot(maxBytes int, take func(limit int) checkpoint) checkpoint {
-	for limit := min(maxListed, maxBytes/minEntryBytes); ; limit = limit * 3 / 4 {
+	for limit := maxEntries(maxBytes); ; limit = limit * 3 / 4 {
 		if p := take(limit); limit <= 1 || p.fits(maxBytes) {
 			return p
 		}

@@ -238,7 +238,9 @@ func TestTakeover(t *testing.T) {
 			if err := errors.Join(n.server.Drain(t.Context()), n.server.Unsubscribe(t.Context())); err != nil {
 				t.Error(err)
 			}
-			n.FlushCheckpoints(t.Context())
+			if err := n.FlushCheckpoints(t.Context()); err != nil {
+				t.Error(err)
+			}
 			n.end(members.Left)
 		}
 	}

@@ -34,7 +34,7 @@
 //   - What happens to a message that may crash its node? suspect.go.
 //   - What if a handler runs for more than a minute? standby.go.
 //   - How does a node learn of a cluster-wide pause? pause.go. How does an operator reach its messages? held.go.
-//   - How does graceful shutdown work? leave.go.
+//   - How does graceful shutdown work? leave.go. How are its acks confirmed? confirm.go.
 //   - Which JetStream consumers exist? consumer.go. What if one is lost? repair.go. What if it refuses a pull? refusal.go.
 //   - How are acknowledged messages purged? purge.go. When? purgetimer.go.
 //   - How do the messages of a dead node fail over? release.go for those in flight, transfer.go for its mailbox, and

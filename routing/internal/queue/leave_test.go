@@ -128,8 +128,8 @@ func TestLeaveWithoutAConnection(t *testing.T) {
 	if took := time.Since(begin); took > 5*time.Second {
 		t.Errorf("Leave took %v", took)
 	}
-	if err == nil {
-		t.Error("Leave does not say that the server does not know")
+	if err != nil {
+		t.Errorf("Leave() = %v, want nil, because there is no ack to confirm", err)
 	}
 }
 

@@ -115,6 +115,7 @@ func (p *puller) storeStandby(h *inFlightMessage) {
 	former := b.owner
 	copied := msgstore.Standby{Entry: h.Entry, Owner: p.q.Incarnation(), Replaces: b.stored}
 	b.ticksLeft, b.weightAtStart, b.writing = p.q.ticksPerRefresh(), p.ackedWeight, true
+	p.awaitedWrites++ // If the handler returns meanwhile, the standby has to be removed.
 	p.runInBackground(func(ctx context.Context) error {
 		err := p.q.PutStandby(ctx, copied, p.q.LongAfter)
 		if err == nil && former != "" && former != copied.Owner { // The node was declared dead, and has rejoined.
@@ -122,6 +123,7 @@ func (p *puller) storeStandby(h *inFlightMessage) {
 		}
 		return err
 	}, func(err error) {
+		p.awaitedWrites--
 		b.writing = false
 		if err == nil || former == "" { // A write that has failed may still have been stored.
 			b.owner = copied.Owner
@@ -153,7 +155,12 @@ func (p *puller) finishStandby(h *inFlightMessage, verdict ackVerdict) {
 // disposeOfStandby removes the standby of a finished message, or lets it stand in for a redelivery.
 func (p *puller) disposeOfStandby(h *inFlightMessage) {
 	copied, outcome := msgstore.Standby{Entry: h.Entry, Owner: h.standby.owner, Replaces: true}, h.standby.outcome
-	p.runInBackground(func(ctx context.Context) error {
+	write := p.runInBackground
+	if outcome == ack && p.q.acks.isActive.Load() {
+		write = p.confirmFinished
+	}
+
+	write(func(ctx context.Context) error {
 		if outcome == ack {
 			return p.q.RemoveStandby(ctx, copied)
 		}
