@@ -20,6 +20,11 @@ var retryRules = []rule{
 		(*checker).checkFinishedRuns,
 	},
 	{
+		"leave-repeats", "guarantees.md#handling",
+		"If Leave returns nil without a warning, no message that has finished during it runs again, whatever NATS did meanwhile.",
+		(*checker).checkConfirmedRuns,
+	},
+	{
 		"dead-runs-again", "guarantees.md#handling",
 		"A message that has failed permanently or for the last time becomes a dead letter.",
 		(*checker).checkDeadRuns,
@@ -119,6 +124,16 @@ func (k *checker) checkFinishedRuns() {
 	for s := range k.listSuccessions(redelivery) {
 		if k.finds(s.previous.finishes()) {
 			k.failAs(s.suffix, "%s ended at %v, and runs again at %v", s.next.messageID, s.previous.end, s.next.begin)
+		}
+	}
+}
+
+func (k *checker) checkConfirmedRuns() {
+	for s := range k.listSuccessions(0) {
+		p := s.previous.process
+		isConfirmed := p.hasLeft && !p.hasWarned && s.previous.end.at > p.draining
+		if isConfirmed && k.finds(s.previous.finishes() && s.next.begin.at > p.died) {
+			k.fail("%s ended at %v while %s was leaving, and runs again at %v", s.next.messageID, s.previous.end, p.id, s.next.begin)
 		}
 	}
 }

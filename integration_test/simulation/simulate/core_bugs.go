@@ -73,8 +73,8 @@ var coreBugs = []bug{
 	},
 	{
 		name: "leave-skips-drain", feature: "shutdown", features: "only,send,any,nodes,faults,storm,leave,work",
-		under: "routing", function: "internals.DrainServingCalls",
-		new: "if $on { return nil }",
+		under: "cluster", function: "departure.run",
+		old: "d.awaited.Store(steps[0].awaited)", new: "$0; if $on { steps = slices.Delete(steps, 4, 7) }",
 	},
 	{
 		name: "term-outlives-trust", feature: "locks", features: "only,send,any,nodes,faults,storm,cut,locks",

@@ -24,6 +24,7 @@ func ListProofs() []Proof {
 		{"A poison message becomes", "poison-takes-neighbor", "no-quarantine"},
 		{"`Leave` waits for running handlers", "leave-interrupts", "leave-skips-drain"},
 		{"fails no call", "call-fails", "leave-drops-calls"},
+		{"`Leave` waits until NATS has confirmed", "leave-repeats", "flush-gives-up"},
 		{"Messages with the same key", "order", "key-forgets-backlog"},
 		{"A failing key delays no other", "stalls-after-send", "backoff-blocks-partition"},
 		{"hold while nodes join", "cluster-limit", "cluster-limit-ignored"},
