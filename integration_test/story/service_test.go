@@ -308,7 +308,8 @@ var operations = map[string]func(ctx context.Context, s *service, id string) err
 		return failures
 	},
 	"state": func(ctx context.Context, s *service, id string) error {
-		_, err := s.accounts.Update(ctx, "visitor-"+id[len(id)-1:], increment)
+		// If requests shared a key, an update whose reply is late would rightly fail with an unknown outcome.
+		_, err := s.accounts.Update(ctx, "visitor-"+id, increment)
 		return err
 	},
 }
