@@ -83,29 +83,8 @@ func jetStream(t testing.TB, nc *nats.Conn) jetstream.JetStream {
 func replicated(t testing.TB, nc *nats.Conn) jetstream.JetStream {
 	t.Helper()
 	js := jetStream(t, nc)
-	createStream(t, js, jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}, Replicas: 3})
+	natstest.CreateStream(t, js, jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}, Replicas: 3})
 	return js
-}
-
-// createStream creates a stream on a cluster that may just have started. An election can drop the request, and the
-// leader refuses to place a replica on a server that has not reported to it yet. Any other error fails the test.
-func createStream(t testing.TB, js jetstream.JetStream, config jetstream.StreamConfig) jetstream.Stream {
-	t.Helper()
-	noPeers := &jetstream.APIError{ErrorCode: 10005}
-	deadline := time.Now().Add(30 * time.Second)
-
-	for {
-		stream, err := js.CreateStream(within(t, 2*time.Second), config)
-		if err == nil {
-			return stream
-		}
-
-		isTransient := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, noPeers)
-		if !isTransient || time.Now().After(deadline) {
-			t.Fatalf("create stream %s: %v", config.Name, err)
-		}
-		time.Sleep(100 * time.Millisecond) // This paces the retries.
-	}
 }
 
 // put publishes a message until it is stored.

@@ -23,7 +23,7 @@ func TestInterruptedStartKeepsConsumers(t *testing.T) {
 	js := jetStream(t, servers[0].Conn())
 	ctx := within(t, 2*time.Minute)
 	for i := range streams {
-		s := createStream(t, js, jetstream.StreamConfig{Name: fmt.Sprint("S", i), Replicas: 3})
+		s := natstest.CreateStream(t, js, jetstream.StreamConfig{Name: fmt.Sprint("S", i), Replicas: 3})
 		natstest.Eventually(t, "the stream has a consumer", func() bool {
 			_, err := s.CreateConsumer(within(t, 2*time.Second), jetstream.ConsumerConfig{Durable: "C"})
 			if err != nil && !errors.Is(err, context.DeadlineExceeded) { // An election can drop the request.

@@ -24,7 +24,7 @@ func TestMinorityMayBeLost(t *testing.T) {
 	servers := startAll(t, cfgs)
 	nc := natstest.Dial(t, urls(servers...))
 	js := jetStream(t, nc)
-	createStream(t, js, jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}, Replicas: n})
+	natstest.CreateStream(t, js, jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}, Replicas: n})
 	stored := uint64(0)
 	write := func() {
 		t.Helper()
