@@ -204,3 +204,19 @@ func TestNamesThatDifferOnlyInCase(t *testing.T) {
 	defer other.Close()
 	check(t, other.Join(t.Context()))
 }
+
+func TestNameDiffersOnlyInCaseFromADormantNode(t *testing.T) {
+	natstest.Scenario(t)
+	s := startFileServer(t)
+	web, err := s.join(cluster.Config{Node: "web"}, "order")
+	check(t, err)
+	check(t, web.Leave(t.Context()))
+	js, err := jetstream.New(s.srv.Conn())
+	check(t, err)
+	check(t, js.DeleteConsumer(t.Context(), wire.Cluster(web.Cluster()).Stream(wire.Mail), "n:web"))
+
+	s.actLikeMacOS(wire.Fanout, "WEB")
+	if _, err := s.join(cluster.Config{Node: "WEB"}, "order"); err == nil || !strings.Contains(err.Error(), "only in letter case") {
+		t.Errorf("got %v, want an error about letter case", err)
+	}
+}
