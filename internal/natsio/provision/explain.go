@@ -47,10 +47,13 @@ func cannotReserve(err error) bool {
 	return natsio.IsAccountOrServerFull(err) || natsio.Code(err) == codeNoPeers && strings.Contains(err.Error(), "insufficient storage")
 }
 
+// IsConsumerLimit reports whether NATS has refused a consumer because its stream has as many as are allowed.
+func IsConsumerLimit(err error) bool { return natsio.Code(err) == codeMaxConsumers }
+
 // ExplainConsumer adds advice to an error from creating a consumer.
 func ExplainConsumer(err error) error {
 	switch {
-	case natsio.Code(err) == codeMaxConsumers:
+	case IsConsumerLimit(err):
 		return fmt.Errorf("the stream has as many consumers as NATS allows, and needs one per kind or per node: "+
 			"raise max_consumers of the account or default_max_consumers of the server, "+
 			"or delete one that `nats consumer report` shows (%w)", err)

@@ -44,12 +44,13 @@ func (c *consumer) drainOrphaned(
 	ctx context.Context, slots int, process func(context.Context, *message) ackVerdict,
 ) error {
 	c.config.InactiveThreshold = anonymousConsumerTTL // A consumer that is created here must not linger.
-	err := natsio.RetryTransient(ctx, func(ctx context.Context) error {
+	prepare := func(ctx context.Context) error {
 		if err := c.createIfMissing(ctx); err != nil {
 			return err
 		}
 		return c.purgeAcked(ctx, true) // The node may have crashed before its last purge.
-	})
+	}
+	err := c.evictWhileRefused(ctx, func(ctx context.Context) error { return natsio.RetryTransient(ctx, prepare) })
 	if err == nil {
 		err = c.releaseInFlight(ctx, releaseDelay)
 	}

@@ -9,7 +9,7 @@
 //     that matches the selector.
 //   - When a node's membership record has expired, the messages in its mailbox become dead letters. So do work-queue
 //     messages that are 72 hours old and whose kind no node handles.
-//   - A node that is forgotten or retired loses its consumers once no message waits in them: see queue/abandoned.go.
+//   - An absent node loses the consumers that it does not need: see consumers.go and queue/abandoned.go.
 //
 // Every node runs a Recovery, and the membership view determines which node is responsible for what. While two views
 // disagree, a task may run twice or not at all. Both are harmless: package msgstore deduplicates copies, and
