@@ -7,13 +7,10 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/policy/offer"
-	"github.com/catga/catga-go/internal/wire"
 )
 
 func newMembers(count int, kinds ...string) []cluster.Member {
 	m := cluster.Member{Kinds: kinds}
-	offer.Set(&m, offer.Offer{Level: wire.LevelMixedTimeouts})
 	return slices.Repeat([]cluster.Member{m}, count)
 }
 
@@ -38,8 +35,9 @@ func TestDoctorAdvisesAnElectionTimeout(t *testing.T) {
 		{servers{"a": time.Second, "b": 4 * time.Second}, nil, "a has 1s and b has 4s"},
 		{servers{"a": time.Second, "b": 4 * time.Second}, old, "read old values"},
 	} {
+		isOld := len(c.members) > 0 && c.members[0].ID == old[0].ID
 		var text string
-		if hints := hintAtElectionTimeout(c.timeouts, c.members); hints != nil {
+		if hints := hintAtElectionTimeout(c.timeouts, countConsumingNodes(c.members), isOld); hints != nil {
 			text = hints[0].Found + hints[0].Why + hints[0].Fix
 		}
 		if !strings.Contains(text, c.want) || (text == "") != (c.want == "") {

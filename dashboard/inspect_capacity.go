@@ -27,13 +27,16 @@ type streamInfo struct {
 	name    string
 	Created time.Time
 	Config  struct {
-		MaxBytes int64 `json:"max_bytes"`
-		MaxMsgs  int64 `json:"max_msgs"`
-		Discard  string
-		Metadata map[string]string
+		MaxBytes     int64 `json:"max_bytes"`
+		MaxMsgs      int64 `json:"max_msgs"`
+		MaxConsumers int   `json:"max_consumers"`
+		Replicas     int   `json:"num_replicas"`
+		Discard      string
+		Metadata     map[string]string
 	}
 	State struct {
 		Bytes, Messages int64
+		Consumers       int       `json:"consumer_count"`
 		LastWrite       time.Time `json:"last_ts"`
 	}
 	Error *struct{ Description string }
