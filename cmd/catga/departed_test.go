@@ -13,7 +13,7 @@ import (
 )
 
 func TestDoctorCountsTheRaftGroupsOfDepartedNodes(t *testing.T) {
-	natstest.Scenario(t)
+	natstest.Slow(t)
 	configs := configureServers(t, 3)
 	for i := range configs {
 		configs[i].SyncEvery = time.Minute
