@@ -133,7 +133,8 @@ func (s *store) outboxKinds(v cluster.View) (kinds []string) {
 // itself, which is idempotent. Starts in a series are not, so it waits for the relay to apply them.
 func (s *store) applyOutbox(ctx context.Context, kind, id string) error {
 	var last int64 // Later rows were not committed when the caller asked, and could keep it waiting forever.
-	for pause := minRelayPoll; ; pause = min(2*pause, maxRelayPoll) {
+	polls := natsio.Retries{First: minRelayPoll, Max: maxRelayPoll}
+	for {
 		reply, err := s.searchOutbox(ctx, kind, id)
 		if last = cmp.Or(last, reply.Last); err != nil || reply.First == 0 || reply.First > last {
 			return err
@@ -142,7 +143,7 @@ func (s *store) applyOutbox(ctx context.Context, kind, id string) error {
 			_, err := s.createRecord(ctx, job.event)
 			return outcome.Ignore(err, jobrecord.ErrExists, jobrecord.ErrIDInUse, jobrecord.ErrIDReserved)
 		}
-		if !natsio.Sleep(ctx, pause) {
+		if !polls.Wait(ctx) {
 			return fmt.Errorf("the start of the job is committed, but has not left the outbox of database %s: %w",
 				strings.TrimPrefix(kind, wire.OutboxKindPrefix), outcome.Ended(ctx))
 		}

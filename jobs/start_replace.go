@@ -37,12 +37,13 @@ type replaceFailedOption struct{ cluster.SendOption }
 func (s *store) awaitLastRun(ctx context.Context, id string) (record, error) {
 	ctx, cancel := jobstore.WithTimeout(ctx)
 	defer cancel()
-	for pause := minPollPause; ; pause = min(2*pause, maxPollPause) {
+	polls := natsio.Retries{First: minPollPause, Max: maxPollPause}
+	for {
 		j, err := s.records.Read(ctx, id)
 		if err != nil || !j.IsUnsuccessful() || s.hasStopped(ctx, &j) {
 			return j, err
 		}
-		if !natsio.Sleep(ctx, pause) {
+		if !polls.Wait(ctx) {
 			return j, outcome.NotDelivered(fmt.Errorf("the previous run is still %s: %w", j.Phase(s.now()), outcome.Ended(ctx)))
 		}
 	}

@@ -36,10 +36,10 @@ func TestCatchUp(t *testing.T) {
 		{"another node knows more", func(*catchUp) {}, 8, maxLag + time.Millisecond, 7},
 		{"another node knows more than there is", func(c *catchUp) { c.checkedPeer = 8 }, 8, pollInterval, 7},
 		{"untrue", func(c *catchUp) { c.needsReload = true }, 7, minReloadInterval + time.Millisecond, 1},
-		{"a gap after a read", func(c *catchUp) { c.finishRead(7, 7, nil, start, retryDelay); c.missed = true }, 7, minReadInterval, 7},
-		{"the store failed", func(c *catchUp) { c.finishRead(7, 7, errors.New("x"), start, retryDelay) }, 7, readRetryDelay, 7},
+		{"a gap after a read", func(c *catchUp) { c.finishRead(7, 7, nil, start, readRetryDelay); c.missed = true }, 7, minReadInterval, 7},
+		{"the store failed", func(c *catchUp) { c.finishRead(7, 7, errors.New("x"), start, readRetryDelay) }, 7, readRetryDelay, 7},
 		{"away for long", func(c *catchUp) { c.nextPoll = start.Add(-maxReadGap - 1); c.nextReload = start.Add(-1) }, 7, 0, 1},
-		{"untrue after everything was read", func(c *catchUp) { c.finishRead(1, 7, nil, start, retryDelay); c.needsReload = true }, 7, minReloadInterval + time.Millisecond, 1},
+		{"untrue after everything was read", func(c *catchUp) { c.finishRead(1, 7, nil, start, readRetryDelay); c.needsReload = true }, 7, minReloadInterval + time.Millisecond, 1},
 	} {
 		state, after, from := fresh, time.Duration(0), uint64(0)
 		for c.change(&state); after < time.Minute; after += time.Millisecond {
@@ -58,7 +58,7 @@ func TestOnlyLastingReadFailuresAreAWarning(t *testing.T) {
 	var state catchUp
 	countWarnings := func(err error, period time.Duration) (n int) {
 		for end := now.Add(period); now.Before(end); now = now.Add(time.Second) {
-			state.finishRead(1, 0, err, now, retryDelay)
+			state.finishRead(1, 0, err, now, readRetryDelay)
 			if state.claimWarning(now) {
 				n++
 			}

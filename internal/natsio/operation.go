@@ -21,7 +21,8 @@ const (
 func RetryOperation(ctx context.Context, operation func() error) error {
 	_, hasDeadline := ctx.Deadline()
 	begin := time.Now()
-	for delay := RetryDelay; ; delay = min(2*delay, maxOperationDelay) {
+	retries := Retries{First: RetryDelay, Max: maxOperationDelay}
+	for {
 		err := operation()
 		isStopped := errors.Is(err, outcome.ErrNotJoined) || errors.Is(err, outcome.ErrClosed)
 		if err == nil || isStopped || IsPermanent(err) {
@@ -29,7 +30,7 @@ func RetryOperation(ctx context.Context, operation func() error) error {
 		}
 
 		isOverdue := !hasDeadline && time.Since(begin) > defaultRetryTimeout
-		if isOverdue || ctx.Value(failFastKey{}) != nil || !Backoff(ctx, delay) {
+		if isOverdue || ctx.Value(failFastKey{}) != nil || !retries.Wait(ctx) {
 			return AddContextError(ctx, err)
 		}
 	}

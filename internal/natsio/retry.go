@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -28,13 +27,18 @@ const (
 // election. It gives up when ctx is done, or after 30 s if ctx has no deadline. Each attempt has the timeout of
 // [WithIdleTimeout].
 func RetryTransient(ctx context.Context, request func(context.Context) error) error {
-	return retryWithTimeouts(ctx, 1, nil, "", request)
+	return retryWithTimeouts(ctx, nil, 1, nil, "", request)
+}
+
+// Retry is [RetryTransient] for a request that every node makes.
+func (p *Pacer) Retry(ctx context.Context, request func(context.Context) error) error {
+	return retryWithTimeouts(ctx, p, 1, nil, "", request)
 }
 
 // RetryLargeRead is like RetryTransient for replies that may be large: the timeout doubles after each attempt that
 // times out.
 func RetryLargeRead(ctx context.Context, request func(context.Context) error) error {
-	return retryWithTimeouts(ctx, 2, nil, "", request)
+	return retryWithTimeouts(ctx, nil, 2, nil, "", request)
 }
 
 // WriteWatcher tracks pending writes, and aborts those that it knows to be lost.
@@ -43,16 +47,17 @@ type WriteWatcher interface {
 	RemoveWrite(id uint64)
 	// RetryDelay returns the least delay before a failed write is sent again.
 	RetryDelay(ctx context.Context) time.Duration
+	Pacer() *Pacer
 }
 
 // RetryWatched is like RetryTransient for a write to subject, and repeats an attempt as soon as w aborts it.
 func RetryWatched(ctx context.Context, w WriteWatcher, subject string, write func(context.Context) error) error {
-	return retryWithTimeouts(ctx, 1, w, subject, write)
+	return retryWithTimeouts(ctx, w.Pacer(), 1, w, subject, write)
 }
 
 // retryWithTimeouts multiplies the timeout by growth after each attempt that times out. If r is not nil, it may abort
 // an attempt to write to subject.
-func retryWithTimeouts(ctx context.Context, growth time.Duration, r WriteWatcher, subject string,
+func retryWithTimeouts(ctx context.Context, pacer *Pacer, growth time.Duration, r WriteWatcher, subject string,
 	request func(context.Context) error,
 ) error {
 	end := time.Now().Add(defaultRetryTimeout)
@@ -62,6 +67,7 @@ func retryWithTimeouts(ctx context.Context, growth time.Duration, r WriteWatcher
 	}
 	fullServers := 0
 	for wait := RequestTimeout; ; {
+		began := time.Now()
 		once, cancel := withTimeout(ctx, wait)
 		delay := RetryDelay
 		var err error
@@ -89,7 +95,7 @@ func retryWithTimeouts(ctx context.Context, growth time.Duration, r WriteWatcher
 			err = fmt.Errorf("%w on %s (%w)", ErrNoAnswer, subject, context.DeadlineExceeded)
 		} else if err == nil || permanent {
 			return err
-		} else if !Backoff(ctx, delay) {
+		} else if !Backoff(ctx, delay) || !pacer.Pause(ctx, began) {
 			return AddContextError(ctx, err)
 		}
 		if _, ok := ctx.Deadline(); !ok && time.Now().After(end) {
@@ -97,22 +103,6 @@ func retryWithTimeouts(ctx context.Context, growth time.Duration, r WriteWatcher
 		}
 	}
 }
-
-// Sleep sleeps for d. It returns false if ctx is done first.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
-// Jitter returns a random duration between three quarters of d and d, so that those who fail together do not retry together.
-func Jitter(d time.Duration) time.Duration { return d - rand.N(d/4+1) }
-
-// Backoff is Sleep for the delay before a retry, which it shortens with Jitter.
-func Backoff(ctx context.Context, d time.Duration) bool { return Sleep(ctx, Jitter(d)) }
 
 // IsPermanent reports whether retrying a request cannot help. A full stream needs a special case, because it has the same
 // status as a server that is not ready.

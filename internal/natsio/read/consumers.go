@@ -24,7 +24,7 @@ func Consumers(ctx context.Context, nc *nats.Conn, stream string) (all []*jetstr
 	if IsSingleServer(nc) {
 		return listConsumers(ctx, nc, stream)
 	}
-	err = awaitAgreement(ctx, func() error {
+	err = awaitAgreement(ctx, nc, func() error {
 		info, err := readerOf(nc, stream).readInfo(ctx)
 		if err != nil {
 			return err
@@ -119,7 +119,7 @@ func (r reader) confirmMissingConsumer(ctx context.Context, request func() error
 		return err
 	}
 	if time.Since(asked) >= unappliedDelay {
-		err = awaitAgreement(ctx, func() error { return r.rejectDelayedMiss(ctx, request) })
+		err = awaitAgreement(ctx, r.nc, func() error { return r.rejectDelayedMiss(ctx, request) })
 	}
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
 		return cmp.Or(r.confirmQuorum(ctx), err) // The quorum of the stream stands in, as in ConfirmCluster.

@@ -71,7 +71,7 @@ func (r reader) askMetaLeader(ctx context.Context) error {
 // ConfirmMissing calls request, which uses the JetStream API of a stream, and repeats it while a server wrongly reports
 // that there is no such stream, or no leader. An attempt that is repeated may have taken effect at the leader.
 func ConfirmMissing(ctx context.Context, nc *nats.Conn, stream string, request func() error) error {
-	return awaitAgreement(ctx, func() error {
+	return awaitAgreement(ctx, nc, func() error {
 		asked := time.Now()
 		err := request()
 		if natsio.Code(err) == codeNoLeader {
@@ -83,7 +83,7 @@ func ConfirmMissing(ctx context.Context, nc *nats.Conn, stream string, request f
 			mayBeFrozen := evadeFrozenServer(nc)
 
 			// Every caller retries this error at the pace of a failover, so their backoff in an outage is here.
-			natsio.Sleep(ctx, losses.RetryDelay(ctx))
+			natsio.Sleep(ctx, losses.stretchDelay(ctx, 0))
 			if mayBeFrozen {
 				return r.nameFrozen(fmt.Errorf("%w (%w)", errNotApplied, err))
 			}
@@ -102,13 +102,13 @@ func ConfirmMissing(ctx context.Context, nc *nats.Conn, stream string, request f
 }
 
 // awaitAgreement repeats ask while it returns errNotApplied, for up to RequestTimeout.
-func awaitAgreement(ctx context.Context, ask func() error) error {
+func awaitAgreement(ctx context.Context, nc *nats.Conn, ask func() error) error {
 	for start := time.Now(); ; {
 		err := ask()
 		if !errors.Is(err, errNotApplied) {
 			return err
 		}
-		if time.Since(start) >= natsio.RequestTimeout || !natsio.Sleep(ctx, natsio.RetryDelay) {
+		if time.Since(start) >= natsio.RequestTimeout || !natsio.Sleep(ctx, natsio.PacerOf(nc).Stretch(ctx, natsio.RetryDelay)) {
 			return giveUp(ctx, err)
 		}
 	}

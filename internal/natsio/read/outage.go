@@ -1,6 +1,10 @@
 package read
 
-import "time"
+import (
+	"time"
+
+	"github.com/catga/catga-go/internal/natsio"
+)
 
 // A failover is over within a few election timeouts, and frequent polls find its new leader early. If no leader at all answers
 // for longer, NATS has no quorum or is overloaded. The same polls from every node would then take the CPU time that the
@@ -9,8 +13,6 @@ import "time"
 // This file has no clock and does no I/O.
 
 const (
-	// failoverElections is for how many election timeouts polls keep their pace.
-	failoverElections = 3
 	// maxPollBackoff is the longest delay between two polls for a request.
 	maxPollBackoff = 3 * time.Second
 	// outageMemory is the longest gap between the polls of one outage. A connection that stops asking never sees its end.
@@ -21,7 +23,6 @@ const (
 type outage struct {
 	began    time.Time
 	lastSeen time.Time
-	searched time.Time // see admitSearch
 }
 
 // recordWait notes that a request is waiting for a leader.
@@ -45,6 +46,6 @@ func (o *outage) backoff(now time.Time, electionTimeout time.Duration) time.Dura
 		return 0
 	}
 
-	overdue := now.Sub(o.began) - failoverElections*electionTimeout
+	overdue := now.Sub(o.began) - natsio.FailoverElections*electionTimeout
 	return min(max(overdue, 0), maxPollBackoff)
 }

@@ -88,3 +88,11 @@ func (r *Resender) RetryDelay(ctx context.Context) time.Duration {
 	}
 	return r.losses.RetryDelay(ctx)
 }
+
+// Pacer returns the Pacer of the connection.
+func (r *Resender) Pacer() *natsio.Pacer {
+	if r == nil {
+		return nil
+	}
+	return r.losses.Pacer()
+}

@@ -46,7 +46,7 @@ func (t *Topics) runPoller() {
 		for some := range slices.Chunk(all, topicsPerPoll) {
 			// Every page covers at least one topic, so this bound suffices for the messages stored before the round.
 			for pages, more := 0, true; more && pages < len(some); pages++ {
-				_ = retryWithPermits(t.ctx, permit, func(ctx context.Context) (err error) {
+				_ = t.retryWithPermits(t.ctx, permit, func(ctx context.Context) (err error) {
 					var last uint64
 					last, more, err = t.pollTopics(ctx, some)
 					newest = max(newest, last)

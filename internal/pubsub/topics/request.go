@@ -3,7 +3,6 @@ package topics
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -22,10 +21,11 @@ const maxInFlight = 48
 // waits for a permit before its timeout starts, so a crowd of followers queues up in the node instead of timing out in
 // the server.
 func (t *Topics) requestWithRetry(ctx context.Context, request func(context.Context) error) error {
-	return retryWithPermits(ctx, t.permits, request)
+	return t.retryWithPermits(ctx, t.permits, request)
 }
 
-func retryWithPermits(ctx context.Context, permits chan struct{}, request func(context.Context) error) error {
+func (t *Topics) retryWithPermits(ctx context.Context, permits chan struct{}, request func(context.Context) error) error {
+	retries := natsio.Retries{First: minRequestTimeout / 6, Max: maxRequestTimeout / 6, Pacer: natsio.PacerOf(t.nc)}
 	for limit := minRequestTimeout; ctx.Err() == nil; limit = min(2*limit, maxRequestTimeout) {
 		select {
 		case permits <- struct{}{}:
@@ -40,7 +40,7 @@ func retryWithPermits(ctx context.Context, permits chan struct{}, request func(c
 			return err
 		}
 		// Keeping the permit during the backoff also bounds the rate of requests that fail immediately.
-		natsio.Sleep(ctx, limit/10+rand.N(limit/10))
+		retries.Wait(ctx)
 		<-permits
 	}
 	return context.Cause(ctx)

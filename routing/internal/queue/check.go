@@ -16,7 +16,7 @@ func (q *Queue) Recheck(ctx context.Context) error {
 	var chosen []*puller
 	isCovered := map[string]bool{}
 	for _, p := range q.listPullers() {
-		isServed := p.unanswered.Load() == 0 && p.repairs.Load() == 0
+		isServed := p.unanswered.Load() == 0 && !p.isRepairing.Load()
 		if !isServed || !isCovered[p.stream] {
 			chosen = append(chosen, p)
 		}

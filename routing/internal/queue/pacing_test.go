@@ -55,7 +55,7 @@ func TestFewNodesRequestAReleaseAfterACommonReconnect(t *testing.T) {
 }
 
 func TestRepairBackoff(t *testing.T) {
-	first, few, many := repairDelay(1, 300), repairDelay(1000, 1), repairDelay(1000, 300)
+	first, few, many := newRepairBackoff(300).First, newRepairBackoff(1).Max, newRepairBackoff(300).Max
 	if first != minRepairDelay || few > 250*time.Millisecond || many != 2*time.Second {
 		t.Errorf("first delay %v; at most %v with one kind and %v with 300", first, few, many)
 	}

@@ -31,7 +31,8 @@ func (p *puller) recordRefusal(description string) {
 
 // recordServedPull records that the consumer has accepted a pull request.
 func (p *puller) recordServedPull() {
-	p.repairs.Store(0)
+	p.repairs.Reset()
+	p.isRepairing.Store(false)
 	if p.refusals.count > toleratedRefusals {
 		p.refusals.setErr(nil)
 	}
