@@ -1,3 +1,3 @@
-// Package recovery measures how soon the clients of three embedded servers hold their locks again after two of the servers
-// have stalled, if the servers have little CPU time to spare. It needs Linux.
+// Package recovery measures how soon a large cluster works again after two of its three servers have stalled, or one has been
+// killed, and what its idle nodes cost. It needs Linux.
 package recovery

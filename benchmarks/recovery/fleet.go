@@ -4,11 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/internal/natsio"
 )
@@ -17,18 +21,68 @@ const (
 	servers           = 3
 	clientsPerProcess = 15
 	startTimeout      = 3 * time.Minute
+	sendTimeout       = 5 * time.Second
+	pollInterval      = 250 * time.Millisecond
+	// busyProbes is enough for each kind and each partition of the keys.
+	busyProbes = 96
 )
 
-// fleet holds the processes of one round. The servers come first.
+// fleet is a cluster of Catga.
 type fleet struct {
-	processes []*bench.Process
-	nodes     int64
+	scenario
+	resources
+	processes []*bench.Process // those with nodes
+	clients   []*bench.Process // those without a server
+	observer  *cluster.Node
+	members   []string
+	probed    int // the number of rounds of probes so far
 }
 
-func (f *fleet) start(ctx context.Context, dir string, clients int, electionTimeout time.Duration) error {
-	ports, err := bench.FreePorts(2 * servers)
+func (f *fleet) start(ctx context.Context) error {
+	url, err := f.startServers(ctx)
 	if err != nil {
 		return err
+	}
+
+	for left := f.size; left > 0; left -= clientsPerProcess {
+		p, err := f.addProcess(processConfig{Nodes: min(left, clientsPerProcess), URL: url})
+		if err != nil {
+			return err
+		}
+		f.clients = append(f.clients, p)
+	}
+	if err := f.awaitHolders(ctx); err != nil {
+		return err
+	}
+	return f.startObserver(ctx, url)
+}
+
+func (f *fleet) startServers(ctx context.Context) (url string, _ error) {
+	if f.name != caseStock {
+		return f.startEmbeddedServers(ctx)
+	}
+
+	stock, err := bench.StartStockServers(servers)
+	if err != nil {
+		return "", err
+	}
+	f.onClose(stock.Close)
+	for _, s := range stock.All() {
+		f.servers = append(f.servers, s.Process())
+	}
+	return stock.URL(), nil
+}
+
+func (f *fleet) startEmbeddedServers(ctx context.Context) (url string, _ error) {
+	dir, err := os.MkdirTemp("", "catga-bench-")
+	if err != nil {
+		return "", err
+	}
+	f.onClose(func() { _ = os.RemoveAll(dir) })
+
+	ports, err := bench.FreePorts(2 * servers)
+	if err != nil {
+		return "", err
 	}
 	var peers, urls []string
 	for i := range servers {
@@ -39,48 +93,125 @@ func (f *fleet) start(ctx context.Context, dir string, clients int, electionTime
 	for i := range servers {
 		name := fmt.Sprint("n", i)
 		cfg := embedded.Config{Name: name, Dir: filepath.Join(dir, name), Addr: urls[i]}
-		cfg.Cluster = embedded.Cluster{Name: "bench", Peers: peers, ElectionTimeout: electionTimeout}
-		if err := f.add(processConfig{Nodes: 1, Server: cfg}); err != nil {
-			return err
+		cfg.Cluster = embedded.Cluster{Name: clusterName, Peers: peers, ElectionTimeout: f.electionTimeout}
+		p, err := f.addProcess(processConfig{Nodes: 1, Server: cfg})
+		if err != nil {
+			return "", err
 		}
+		f.servers = append(f.servers, p)
 	}
-	if err := f.awaitHolders(ctx, startTimeout); err != nil {
-		return err
-	}
-
-	for ; clients > 0; clients -= clientsPerProcess {
-		if err := f.add(processConfig{Nodes: min(clients, clientsPerProcess), URL: strings.Join(urls, ",")}); err != nil {
-			return err
-		}
-	}
-	return f.awaitHolders(ctx, startTimeout)
+	return strings.Join(urls, ","), f.awaitHolders(ctx)
 }
 
-func (f *fleet) add(cfg processConfig) error {
+func (f *fleet) addProcess(cfg processConfig) (*bench.Process, error) {
 	p, err := bench.StartRole(roleNodes)
+	if err != nil {
+		return nil, err
+	}
+	f.onClose(p.Kill)
+
+	f.processes = append(f.processes, p)
+	f.nodes += cfg.Nodes
+	cfg.IsBusy = f.name == caseBusy
+	return p, p.Tell(cfg)
+}
+
+func (f *fleet) startObserver(ctx context.Context, url string) error {
+	nc, err := cluster.Dial(ctx, url)
 	if err != nil {
 		return err
 	}
+	f.onClose(nc.Close)
 
-	f.processes = append(f.processes, p)
-	f.nodes += int64(cfg.Nodes)
-	return p.Tell(cfg)
+	f.observer, err = cluster.New(nc, cluster.Config{Cluster: clusterName, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return err
+	}
+	if err := f.observer.Observe(ctx); err != nil {
+		return err
+	}
+
+	err = f.observer.Wait(ctx, func(v cluster.View) bool { return len(v.Members) == f.nodes })
+	for _, m := range f.observer.View().Members {
+		f.members = append(f.members, m.ID)
+	}
+	return err
 }
 
-var errLocksMissing = errors.New("some nodes do not hold their locks")
+func (f *fleet) awaitHolders(ctx context.Context) error { return f.awaitCounters(ctx, f.isHolding) }
 
-func (f *fleet) awaitHolders(ctx context.Context, limit time.Duration) error {
-	for began := time.Now(); time.Since(began) < limit; {
-		if !natsio.Sleep(ctx, 250*time.Millisecond) {
-			return ctx.Err()
-		}
+// isHolding reports whether all locks are held, all tasks are running, and all copies of the directory are complete.
+func (f *fleet) isHolding(c counters) bool {
+	if f.name == caseBusy && (c.Tasks != busyTasks || c.Entries != f.nodes*f.nodes) {
+		return false
+	}
+	return c.Holders == int64(f.nodes)
+}
 
+func (f *fleet) awaitCounters(ctx context.Context, isDone func(counters) bool) error {
+	for natsio.Sleep(ctx, pollInterval) {
 		sum, err := sumCounters(f.processes)
-		if err != nil || sum.Holders == f.nodes {
+		if err != nil || isDone(sum) {
 			return err
 		}
 	}
-	return errLocksMissing
+	return ctx.Err()
+}
+
+// awaitRecovery waits for the locks, and then for a new mail and a new broadcast on every node. Limited servers have no CPU
+// time for that burst, so only their locks count.
+func (f *fleet) awaitRecovery(ctx context.Context) error {
+	if err := f.awaitHolders(ctx); err != nil || f.name == caseStall {
+		return err
+	}
+
+	var senders sync.WaitGroup
+	defer senders.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	missing, sends := f.planProbes()
+	for _, send := range sends {
+		senders.Go(func() {
+			for send(ctx) != nil && natsio.Sleep(ctx, time.Second) {
+			}
+		})
+	}
+	return f.awaitCounters(ctx, func(c counters) bool {
+		for _, name := range c.Probes {
+			delete(missing, name)
+		}
+		return len(missing) == 0 && f.isHolding(c)
+	})
+}
+
+// planProbes returns the names that the nodes must report, and the sends that cause that.
+func (f *fleet) planProbes() (names map[string]bool, sends []func(context.Context) error) {
+	f.probed++
+	names = map[string]bool{}
+
+	broadcast := work{Probe: fmt.Sprint(f.probed, "-all-"), IsBroadcast: true}
+	sends = append(sends, func(ctx context.Context) error { return f.observer.Send(ctx, cluster.All(), broadcast) })
+	for _, id := range f.members {
+		mail := work{Probe: fmt.Sprint(f.probed, "-mail-", id)}
+		names[mail.Probe] = true
+		names[broadcast.Probe+id] = true
+		sends = append(sends, func(ctx context.Context) error { return f.observer.Send(ctx, cluster.To(id), mail) })
+	}
+
+	if f.name == caseBusy {
+		for i := range busyProbes {
+			name := fmt.Sprint("busy-", f.probed, "-", i)
+			names[name] = true
+			sends = append(sends, func(ctx context.Context) error { return sendBusyMessage(ctx, f.observer, i, name) })
+		}
+	}
+	return names, sends
+}
+
+func (f *fleet) countMessages() (uint64, error) {
+	sum, err := sumCounters(f.clients)
+	return sum.Messages, err
 }
 
 func sumCounters(processes []*bench.Process) (sum counters, _ error) {
@@ -90,47 +221,11 @@ func sumCounters(processes []*bench.Process) (sum counters, _ error) {
 			return sum, err
 		}
 		sum.Holders += c.Holders
+		sum.Terms += c.Terms
+		sum.Tasks += c.Tasks
+		sum.Entries += c.Entries
 		sum.Messages += c.Messages
+		sum.Probes = append(sum.Probes, c.Probes...)
 	}
 	return sum, nil
-}
-
-// usage is the load of a period.
-type usage struct {
-	share    float64 // of a core, for the busiest server
-	messages float64 // per second, from all clients
-}
-
-func (f *fleet) measureUsage(ctx context.Context, period time.Duration) (u usage, _ error) {
-	before, errBefore := f.readMeters()
-	natsio.Sleep(ctx, period)
-	after, errAfter := f.readMeters()
-
-	seconds := after.at.Sub(before.at).Seconds()
-	u.messages = float64(after.Messages-before.Messages) / seconds
-	for i := range servers {
-		u.share = max(u.share, (after.cpu[i]-before.cpu[i]).Seconds()/seconds)
-	}
-	return u, errors.Join(errBefore, errAfter, ctx.Err())
-}
-
-type meters struct {
-	counters
-	cpu [servers]time.Duration
-	at  time.Time
-}
-
-func (f *fleet) readMeters() (m meters, err error) {
-	m.counters, err = sumCounters(f.processes[servers:])
-	for i := 0; i < servers && err == nil; i++ {
-		m.cpu[i], err = readCPUTime(f.processes[i])
-	}
-	m.at = time.Now()
-	return m, err
-}
-
-func (f *fleet) close() {
-	for _, p := range f.processes {
-		p.Kill()
-	}
 }

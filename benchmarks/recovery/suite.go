@@ -3,27 +3,40 @@ package recovery
 import (
 	"cmp"
 	"context"
-	"errors"
 	"flag"
 	"fmt"
-	"os"
-	"sync"
 	"time"
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
-	"github.com/catga/catga-go/internal/natsio"
 )
 
 const (
-	caseStall     = "stall"
-	defaultRounds = 10
-
-	calmTime  = 6 * time.Second
-	stallTime = 16 * time.Second // It exceeds the lease, so every term ends.
-	headroom  = 2
-	// recoveryLimit is when a cluster counts as staying down.
-	recoveryLimit = 50 * time.Second
+	caseStall   = "stall" // The servers have little CPU time to spare afterwards.
+	caseFleet   = "fleet"
+	caseLargest = "largest" // The size that the manual calls tested.
+	caseBusy    = "busy"    // The nodes have many kinds, keys, jobs, tasks and presence, and are under load.
+	caseStock   = "stock"   // The servers are separate, and have the stock timers.
+	caseKill    = "kill"
+	caseEtcd    = "etcd"
 )
+
+// scenario is one row of the suite.
+type scenario struct {
+	name            string
+	size            int // the number of clients
+	rounds          int
+	electionTimeout time.Duration
+}
+
+var scenarios = []scenario{
+	{name: caseFleet, size: 150, rounds: 10},
+	{name: caseEtcd, size: 150, rounds: 3},
+	{name: caseLargest, size: 200, rounds: 5},
+	{name: caseBusy, size: 60, rounds: 5},
+	{name: caseStock, size: 150, rounds: 2},
+	{name: caseStall, size: 60, rounds: 10},
+	{name: caseKill, size: 150, rounds: 1},
+}
 
 // Suite is the suite "recovery".
 type Suite struct {
@@ -33,102 +46,98 @@ type Suite struct {
 
 // Flags implements bench.Suite.
 func (s *Suite) Flags(flags *flag.FlagSet) {
-	flags.IntVar(&s.clients, "clients", 60, "recovery: number of client nodes")
+	flags.IntVar(&s.clients, "clients", 0, "recovery: number of client nodes; 0 selects the default of each case")
 	flags.DurationVar(&s.electionTimeout, "election-timeout", 0, "recovery: election timeout of the servers; 0 selects the default")
 }
 
 // Cases implements bench.Suite.
-func (*Suite) Cases() []string { return []string{caseStall} }
-
-// Targets implements bench.Suite. The suite only reports.
-func (*Suite) Targets() []bench.Target { return nil }
-
-// Run implements bench.Suite. A round that does not recover counts with the time after which it was given up.
-func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options) error {
-	var seconds, calm, stalled []float64
-	recovered := 0
-	for i := range cmp.Or(opts.Rounds, defaultRounds) {
-		r, err := s.measureRound(ctx)
-		if err != nil {
-			return fmt.Errorf("round %d: %w", i+1, err)
-		}
-
-		seconds = append(seconds, r.recovery.Seconds())
-		calm = append(calm, r.calm.messages)
-		stalled = append(stalled, r.stalled.messages)
-		if r.recovery < recoveryLimit {
-			recovered++
-		}
+func (*Suite) Cases() (names []string) {
+	for _, c := range scenarios {
+		names = append(names, c.name)
 	}
+	return names
+}
 
-	row := bench.Result{Suite: "recovery", Case: caseStall, Nodes: servers + s.clients, Unit: "s", LowerIsBetter: true}.Of(seconds)
-	row.Note = fmt.Sprintf("%d of %d recovered, worst %.0f s; %.0f messages per second when calm, %.0f without a quorum",
-		recovered, len(seconds), row.Max, bench.Result{}.Of(calm).Ours, bench.Result{}.Of(stalled).Ours)
-	out.Print(row)
+// Targets implements bench.Suite.
+func (*Suite) Targets() []bench.Target {
+	targets := []bench.Target{{Case: caseKill, Says: "0", Met: func(r bench.Result) bool { return r.Max == 0 }}}
+	for _, name := range []string{caseFleet, caseLargest, caseBusy, caseStock, caseStall} {
+		targets = append(targets, bench.Target{
+			Case: name,
+			Says: fmt.Sprint("always under ", recoveryLimit),
+			Met:  func(r bench.Result) bool { return r.Max < recoveryLimit.Seconds() },
+		})
+	}
+	return targets
+}
+
+// Run implements bench.Suite.
+func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options) error {
+	for _, c := range scenarios {
+		if !opts.Wants(c.name) {
+			continue
+		}
+		c.size = cmp.Or(s.clients, c.size)
+		c.rounds = cmp.Or(opts.Rounds, c.rounds)
+		c.electionTimeout = s.electionTimeout
+
+		run := c.runStalls
+		if c.name == caseKill {
+			run = c.runKills
+		}
+		row, err := run(ctx, bench.Result{Suite: "recovery", Case: c.name, Nodes: c.size, LowerIsBetter: true})
+		if err != nil {
+			return fmt.Errorf("%s: %w", c.name, err)
+		}
+		out.Print(row)
+	}
 	return nil
 }
 
-type round struct {
-	calm, stalled usage
-	recovery      time.Duration
+// runStalls counts a round that does not recover with the time after which it was given up.
+func (c scenario) runStalls(ctx context.Context, row bench.Result) (bench.Result, error) {
+	var seconds, calm, stalled, cores []float64
+	recovered := 0
+	memory := 0
+	for len(seconds) < c.rounds {
+		rounds, err := c.measureStalls(ctx, c.rounds-len(seconds))
+		if err != nil {
+			return row, err
+		}
+
+		for _, r := range rounds {
+			seconds = append(seconds, r.recovery.Seconds())
+			calm = append(calm, r.calm.messages)
+			stalled = append(stalled, r.stalled.messages)
+			cores = append(cores, r.calm.cores)
+			memory = max(memory, r.calm.memory, r.stalled.memory)
+			if r.recovery < recoveryLimit {
+				recovered++
+			}
+		}
+	}
+
+	median := func(samples []float64) float64 { return bench.Result{}.Of(samples).Ours }
+	row.Unit = "s"
+	row.Note = fmt.Sprintf("%d of %d recovered, after %.1f s; the servers use %.2f cores when calm, and up to %d MiB each",
+		recovered, len(seconds), seconds, median(cores), memory)
+	if c.name != caseEtcd {
+		row.Note += fmt.Sprintf("; %.0f messages per second when calm, %.0f without a quorum", median(calm), median(stalled))
+	}
+	return row.Of(seconds), nil
 }
 
-func (s *Suite) measureRound(ctx context.Context) (r round, err error) {
-	dir, err := os.MkdirTemp("", "catga-bench-")
-	if err != nil {
-		return r, err
-	}
-	defer os.RemoveAll(dir)
-
-	var f fleet
-	defer f.close()
-	if err := f.start(ctx, dir, s.clients, s.electionTimeout); err != nil {
-		return r, err
+func (c scenario) runKills(ctx context.Context, row bench.Result) (bench.Result, error) {
+	var ended []float64
+	for range c.rounds {
+		terms, err := c.measureKill(ctx)
+		if err != nil {
+			return row, err
+		}
+		ended = append(ended, float64(terms))
 	}
 
-	natsio.Sleep(ctx, calmTime/2)
-	r.calm, err = f.measureUsage(ctx, calmTime)
-	if err != nil {
-		return r, err
-	}
-
-	r.stalled, err = stallMajority(ctx, &f)
-	if err != nil {
-		return r, err
-	}
-
-	r.recovery, err = measureRecovery(ctx, &f, headroom*r.calm.share)
-	return r, err
-}
-
-// stallMajority returns the usage in the second half of the stall.
-func stallMajority(ctx context.Context, f *fleet) (usage, error) {
-	a, b := f.processes[1], f.processes[2]
-	if err := errors.Join(a.Stop(), b.Stop()); err != nil {
-		return usage{}, err
-	}
-
-	natsio.Sleep(ctx, stallTime/2)
-	u, err := f.measureUsage(ctx, stallTime/2)
-	return u, errors.Join(err, a.Resume(), b.Resume())
-}
-
-func measureRecovery(ctx context.Context, f *fleet, share float64) (time.Duration, error) {
-	limited, cancel := context.WithCancel(ctx)
-	errs := make([]error, servers)
-	var throttles sync.WaitGroup
-	for i := range servers {
-		throttles.Go(func() { errs[i] = throttle(limited, f.processes[i], share) })
-	}
-
-	began := time.Now()
-	err := f.awaitHolders(ctx, recoveryLimit)
-	took := time.Since(began)
-	cancel()
-	throttles.Wait()
-
-	if !errors.Is(err, errLocksMissing) {
-		errs = append(errs, err)
-	}
-	return took, errors.Join(errs...)
+	row.Unit = "terms"
+	row.Note = "that have ended"
+	return row.Of(ended), nil
 }

@@ -14,11 +14,15 @@ func TestMain(m *testing.M) {
 
 func TestSmallClusterRecovers(t *testing.T) {
 	natstest.Scenario(t)
-	r, err := (&Suite{clients: 4}).measureRound(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if r.recovery >= recoveryLimit || r.calm.share <= 0 || r.stalled.messages <= 0 {
-		t.Errorf("got %+v, want a recovery within %v, and a positive usage", r, recoveryLimit)
+	for _, name := range []string{caseStall, caseBusy} {
+		t.Run(name, func(t *testing.T) {
+			rounds, err := scenario{name: name, size: 4}.measureStalls(t.Context(), 1)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if r := rounds[0]; r.recovery >= recoveryLimit || r.calm.share <= 0 || r.stalled.messages <= 0 {
+				t.Errorf("got %+v, want a recovery within %v, and a positive usage", r, recoveryLimit)
+			}
+		})
 	}
 }
