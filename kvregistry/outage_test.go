@@ -1,0 +1,98 @@
+package kvregistry
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/natstest/testbed"
+)
+
+// joinFleet returns members that each hold a lock, and the contexts of their terms.
+func (s site) joinFleet(size int) (nodes []linkedNode, terms []context.Context) {
+	for i := range size {
+		n := s.join(Config{Node: fmt.Sprint("n", i)})
+		n.pacer.SetElectionTimeout(time.Second) // Retries then slow down as early as they ever do.
+		nodes = append(nodes, n)
+		terms = append(terms, n.holdNamed(s.t, n.ID()))
+	}
+	return nodes, terms
+}
+
+// interrupt applies a fault to all nodes, and returns how many of them have slowed their retries by its end.
+func interrupt(nodes []linkedNode, fault func(*testbed.Link), length time.Duration) (slowed int) {
+	for _, n := range nodes {
+		fault(n.link)
+	}
+	for began := time.Now(); time.Since(began) < length; {
+		for _, n := range nodes {
+			n.pacer.RecordFailure() // The application's requests fail too.
+		}
+		time.Sleep(time.Second) // The time is fake.
+	}
+
+	for _, n := range nodes {
+		if n.pacer.IsSlowing() {
+			slowed++
+		}
+		n.link.Heal()
+	}
+	return slowed
+}
+
+func TestShortOutageEndsNoTermAtAnySize(t *testing.T) {
+	natstest.Heavy(t)
+	for size, wantSlowed := range map[int]int{3: 0, 64: 64, 200: 200} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			if size == 200 {
+				natstest.Slow(t)
+			}
+			runSite(t, func(s site) {
+				nodes, terms := s.joinFleet(size)
+				time.Sleep(1400 * time.Millisecond) // The next renewal is almost due.
+
+				for _, fault := range []string{"frozen", "cut"} {
+					if got := interrupt(nodes, linkFaults[fault], 8*time.Second); got != wantSlowed {
+						s.t.Errorf("%s: %d nodes have slowed their retries, want %d", fault, got, wantSlowed)
+					}
+					time.Sleep(5 * time.Second) // A lease without a renewal is over by then.
+
+					for i, term := range terms {
+						if term.Err() != nil {
+							s.t.Fatalf("%s: the term of node %d has ended with %v, want it to last", fault, i, context.Cause(term))
+						}
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestNodeThatDiesInALongOutageFailsOver(t *testing.T) {
+	natstest.Heavy(t)
+	runSite(t, func(s site) {
+		nodes, _ := s.joinFleet(64)
+		term := nodes[0].hold(s.t)
+		nodes[0].link.Vanish()
+		interrupt(nodes[1:], (*testbed.Link).Freeze, 16*time.Second)
+
+		if took := nodes[1].succeed(s.t, term); took > 22*time.Second {
+			s.t.Errorf("the failover has taken %v after the outage, want at most 22 s", took)
+		}
+	})
+}
+
+func TestPollWithoutNewsBuildsNoView(t *testing.T) {
+	runSite(t, func(s site) {
+		n := s.join(Config{Node: "a"})
+		time.Sleep(time.Second) // The join is over.
+
+		before := n.snapshot.Load()
+		time.Sleep(2 * pollInterval) // The time is fake.
+		if n.snapshot.Load() != before {
+			s.t.Error("an idle node has built a new view, want none")
+		}
+	})
+}
