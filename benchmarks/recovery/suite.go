@@ -13,9 +13,9 @@ import (
 const (
 	caseStall   = "stall" // The servers have little CPU time to spare afterwards.
 	caseFleet   = "fleet"
-	caseLargest = "largest" // The size that the manual calls tested.
-	caseBusy    = "busy"    // The nodes have many kinds, keys, jobs, tasks and presence, and are under load.
-	caseStock   = "stock"   // The servers are separate, and have the stock timers.
+	caseLargest = "largest"
+	caseBusy    = "busy"  // The nodes have many kinds, keys, jobs, tasks and presence, and are under load.
+	caseStock   = "stock" // The servers are separate, and have the stock timers.
 	caseKill    = "kill"
 	caseEtcd    = "etcd"
 )

@@ -12,9 +12,9 @@ import (
 
 // These are the tested size of a cluster, and what three servers need together for a hundred idle nodes with handlers.
 const (
-	TestedNodes          = 200
-	CoresPerHundredNodes = 0.5
-	MiBPerHundredNodes   = 500
+	TestedNodes          = 150
+	CoresPerHundredNodes = 0.55
+	MiBPerHundredNodes   = 550
 )
 
 // DefaultConsumerLimit is the default_max_consumers of nats-server, which applies unless a stream or its account has a limit.

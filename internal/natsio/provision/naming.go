@@ -40,7 +40,9 @@ func ChooseNaming(
 		func() error { return checkConsumerCase(ctx, js, c.Stream(wire.Work), node, consumers...) },
 		func() error { return checkConsumerCase(ctx, js, c.Stream(wire.Mail), node, naming.NodeConsumer(node)) },
 		// An offline node may have only one of its two consumers.
-		func() error { return checkConsumerCase(ctx, js, c.Stream(wire.Fanout), node, naming.NodeConsumer(node)) },
+		func() error {
+			return checkConsumerCase(ctx, js, c.Stream(wire.Fanout), node, naming.NodeConsumer(node))
+		},
 	)
 }
 
