@@ -13,7 +13,7 @@ var coreBugs = []bug{
 	},
 	{
 		name: "retire-drops-broadcast", feature: "membership", program: "retired-node-returns",
-		under: "routing/internal/queue", function: "consumer.holdsMessages",
+		under: "routing/internal/queue", function: "peerConsumer.holdsMessages",
 		new: "if $on { return false, nil }",
 	},
 	{
