@@ -96,3 +96,25 @@ func TestPollWithoutNewsBuildsNoView(t *testing.T) {
 		}
 	})
 }
+
+func TestContendedLockSlowsNoRetries(t *testing.T) {
+	runSite(t, func(s site) {
+		n := s.join(Config{Node: "a"})
+		n.pacer.SetMembers(s, 200)
+		n.pacer.SetElectionTimeout(time.Second)
+		w := &waiter{Registry: n.Registry, retries: n.newLockRetries()}
+
+		for _, c := range []struct {
+			err         error
+			wantSlowing bool
+		}{{errPending, false}, {errNoAnswer, true}} {
+			for range 5 {
+				w.recordResult(s.t.Context(), c.err, &wakeups{})
+				time.Sleep(time.Second) // The time is fake.
+			}
+			if got := n.pacer.IsSlowing(); got != c.wantSlowing {
+				s.t.Errorf("after %q, IsSlowing() = %t, want %t", c.err, got, c.wantSlowing)
+			}
+		}
+	})
+}
