@@ -3,6 +3,7 @@ package kvregistry
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -84,15 +85,19 @@ func TestNodeThatDiesInALongOutageFailsOver(t *testing.T) {
 	})
 }
 
-func TestPollWithoutNewsBuildsNoView(t *testing.T) {
+func TestPollWithoutNewsWakesWaitersAndBuildsNoView(t *testing.T) {
 	runSite(t, func(s site) {
-		n := s.join(Config{Node: "a"})
+		var views atomic.Int32
+		n := s.join(Config{Node: "a", Changed: func(View, []Event) { views.Add(1) }})
 		time.Sleep(time.Second) // The join is over.
+		views.Store(0)
 
-		before := n.snapshot.Load()
-		time.Sleep(2 * pollInterval) // The time is fake.
-		if n.snapshot.Load() != before {
-			s.t.Error("an idle node has built a new view, want none")
+		ctx, cancel := context.WithTimeout(s.t.Context(), 2*pollInterval)
+		defer cancel()
+		began := time.Now()
+		err := n.Wait(ctx, func(View) bool { return time.Since(began) > time.Second })
+		if err != nil || views.Load() != 0 {
+			s.t.Errorf("Wait() = %v after %d new views, want nil after none", err, views.Load())
 		}
 	})
 }
