@@ -47,6 +47,15 @@ func (in nodeInternals) Directories() map[string]presencelink.Directory {
 	return in.n.directories
 }
 
+// ListOwners implements [presencelink.Node].
+func (in nodeInternals) ListOwners() map[string][]presencelink.Member {
+	reg := in.n.registry.Load()
+	if reg == nil {
+		return nil
+	}
+	return groupByDirectory(reg.View())
+}
+
 func (all directories) open(ctx context.Context, isMember bool) error {
 	for name, d := range all {
 		if err := d.Open(ctx, isMember); err != nil {
@@ -69,14 +78,23 @@ func (all directories) close() {
 }
 
 func (all directories) applyView(v kvregistry.View) {
-	for name, d := range all {
-		var members []presencelink.Member
-		for _, m := range v.Members {
-			if slices.Contains(offer.Of(m).Directories, name) {
-				isUnready := m.Unready || m.State != Online
-				members = append(members, presencelink.Member{ID: m.ID, Incarnation: m.Incarnation, IsUnready: isUnready})
-			}
-		}
-		d.SetMembers(members)
+	if len(all) == 0 {
+		return
 	}
+
+	owners := groupByDirectory(v)
+	for name, d := range all {
+		d.SetMembers(owners[name])
+	}
+}
+
+func groupByDirectory(v kvregistry.View) map[string][]presencelink.Member {
+	owners := map[string][]presencelink.Member{}
+	for _, m := range v.Members {
+		owner := presencelink.Member{ID: m.ID, Incarnation: m.Incarnation, IsUnready: m.Unready || m.State != Online}
+		for _, name := range offer.Of(m).Directories {
+			owners[name] = append(owners[name], owner)
+		}
+	}
+	return owners
 }

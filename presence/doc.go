@@ -36,4 +36,5 @@
 //   - How are entries found and ordered, and what does a slow watcher get? table.go, index.go, watcher.go.
 //   - What is sent and fetched, and when? protocol.go, publish.go, follow.go, repair.go.
 //   - How does the node start and stop a directory? link.go.
+//   - How does the dashboard count and search entries without a copy? query.go.
 package presence

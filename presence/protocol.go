@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"math"
+
+	"github.com/catga/catga-go/internal/inspect/directories"
 )
 
 // This file has no clock and does no I/O.
@@ -36,6 +38,8 @@ type batch struct {
 type pageRequest struct {
 	After uint64 `json:"after,omitempty"`
 	Until uint64 `json:"until,omitempty"`
+
+	Query *directories.Query `json:"query,omitempty"` // If it is set, the reply is its result instead of a page.
 }
 
 // newest is the Until of the first page of a snapshot. The later pages use the Seq of the first.

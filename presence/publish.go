@@ -78,6 +78,10 @@ func (d *Directory[T]) servePage(m *nats.Msg) {
 	if m.Reply == "" || json.Unmarshal(m.Data, &q) != nil {
 		return
 	}
+	if q.Query != nil {
+		d.serveQuery(m, *q.Query)
+		return
+	}
 	limit := d.messageLimit()
 
 	d.mu.RLock()

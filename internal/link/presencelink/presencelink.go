@@ -9,6 +9,8 @@ type Node interface {
 	AddDirectory(name string, d Directory) error
 	// Directories returns the registered directories by name. The map must not be modified.
 	Directories() map[string]Directory
+	// ListOwners returns the members of every directory in the cluster, including those that this node does not have.
+	ListOwners() map[string][]Member
 }
 
 // Directory is a directory as its node sees it. The node calls Open, Start and Close sequentially. After a failed Join,

@@ -1,0 +1,49 @@
+package presence
+
+import (
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/inspect/directories"
+)
+
+// queryChunk is how many entries a query reads under the lock at a time. A longer hold would block a writer, and every
+// Lookup behind it.
+const queryChunk = 1024
+
+// serveQuery counts or searches this node's own entries for a reader that has no copy, such as the dashboard.
+func (d *Directory[T]) serveQuery(m *nats.Msg, q directories.Query) {
+	d.mu.RLock()
+	result := directories.Result{Count: len(d.own.items)}
+	until := d.journal.seq
+	d.mu.RUnlock()
+
+	if q.Limit > 0 {
+		result = d.searchJournal(q, until)
+	}
+
+	reply := directories.Reply{Incarnation: d.ownIncarnation(), Result: &result}
+	_ = m.Respond(encodeMessage(reply)) // The reader reports the missing reply.
+}
+
+// searchJournal stops at the ID until, so that it finishes under constant changes.
+func (d *Directory[T]) searchJournal(q directories.Query, until uint64) directories.Result {
+	selection := directories.NewSelection(q)
+	chunk := make([]change, queryChunk)
+
+	for after := uint64(0); after < until; {
+		d.mu.RLock()
+		count := copy(chunk, d.journal.entries[d.journal.findAfter(after):])
+		d.mu.RUnlock()
+		if count == 0 {
+			break
+		}
+
+		for _, c := range chunk[:count] {
+			if !c.isRemoval() {
+				selection.Add(directories.Entry{ID: c.ID, Key: c.Key, Stamp: c.Stamp, Value: c.Value})
+			}
+			after = c.ID
+		}
+	}
+	return selection.Finish(d.messageLimit())
+}
