@@ -19,7 +19,8 @@
 //  1. A node sees its own changes immediately, and other nodes normally see them within milliseconds. If a change is lost
 //     on the way, they repair their copies after a reconnect, with the next change, or within 30 s.
 //  2. The entries of a node vanish when it leaves or is declared dead. If it rejoins, they return.
-//  3. The entries of a node that is unresponsive, unready or shutting down stay, but are marked and ordered last.
+//  3. The entries of a node that is unresponsive, unready or shutting down stay, but are marked and ordered last. If the
+//     last member dies, its entries stay too, and observers mark them within 30 s.
 //  4. During a NATS outage, each node keeps its copy.
 //  5. Entries are not exclusive, and a copy can be behind. If only one node may act, use [cluster.Node.Lock].
 //
@@ -34,7 +35,8 @@
 //   - How are changes numbered, and how is a snapshot divided into pages? journal.go.
 //   - When does a copy have a gap, and how does a snapshot close it? replica.go.
 //   - How are entries found and ordered, and what does a slow watcher get? table.go, index.go, watcher.go.
-//   - What is sent and fetched, and when? protocol.go, publish.go, follow.go, repair.go.
+//   - What is sent and fetched, and when? protocol.go, publish.go, follow.go, repair.go, request.go.
+//   - How does an observer notice that the last member has died? silence.go.
 //   - How does the node start and stop a directory? link.go.
 //   - How does the dashboard count and search entries without a copy? query.go.
 package presence

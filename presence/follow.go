@@ -3,6 +3,7 @@ package presence
 import (
 	"bytes"
 	"context"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -21,6 +22,10 @@ type peer[T any] struct {
 	stop        context.CancelFunc
 	wasHeard    bool
 	err         error // the result of the latest repair
+
+	isUnreadyInView bool
+	isSilent        bool      // Only an observer sets it; see detectSilence.
+	overdueAt       time.Time // when an observer begins to probe
 }
 
 // followMembers applies each view until the node stops.
@@ -47,9 +52,10 @@ func (d *Directory[T]) followMembers(ctx context.Context) {
 func (d *Directory[T]) compareWithPeers() {
 	d.changed.raise()
 
-	d.mu.RLock()
-	defer d.mu.RUnlock()
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	for _, p := range d.peers {
+		p.overdueAt = time.Now().Add(maxSilence) // The peer may still be reconnecting after the same outage.
 		p.mayBeBehind.raise()
 	}
 }
@@ -73,7 +79,8 @@ func (d *Directory[T]) applyMembers(ctx context.Context, members roster) {
 	}
 
 	for id, p := range d.peers {
-		p.setUnready(members[id].IsUnready)
+		p.isUnreadyInView = members[id].IsUnready
+		p.updateUnready()
 	}
 	self, isMember := members[d.own.node]
 	d.own.setUnready(!isMember || self.IsUnready)
@@ -82,8 +89,18 @@ func (d *Directory[T]) applyMembers(ctx context.Context, members roster) {
 
 func (d *Directory[T]) startPeer(ctx context.Context, m presencelink.Member) *peer[T] {
 	ctx, stop := context.WithCancel(ctx)
-	p := &peer[T]{replica: newReplica(d.table, m.ID), incarnation: m.Incarnation, mayBeBehind: newSignal(), stop: stop}
+	p := &peer[T]{
+		replica:     newReplica(d.table, m.ID),
+		incarnation: m.Incarnation,
+		mayBeBehind: newSignal(),
+		stop:        stop,
+		overdueAt:   time.Now().Add(probeInterval),
+	}
+
 	d.tasks.Go(func() { d.keepRepairing(ctx, p) })
+	if !d.isMember {
+		d.tasks.Go(func() { d.detectSilence(ctx, p) })
+	}
 	return p
 }
 
@@ -122,6 +139,7 @@ func (d *Directory[T]) receiveBatch(m *nats.Msg) {
 	if p == nil || p.incarnation != b.Incarnation {
 		return
 	}
+	p.recordContact(time.Now())
 
 	hadGap := p.hasGap() // Its repair continues until no gap is left.
 	p.applyBatch(b.After, changes)

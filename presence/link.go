@@ -21,7 +21,6 @@ const minPayload = 32 << 10
 // link has the methods with which the node runs a directory.
 type link[T any] struct {
 	*Directory[T]
-	isMember      bool
 	subscriptions []*nats.Subscription
 	stop          context.CancelFunc // nil before Start
 }

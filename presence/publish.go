@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	minBeaconInterval = time.Second // The interval starts here after a change, and doubles.
-	maxBeaconInterval = 30 * time.Second
+	minBeaconInterval = time.Second      // The interval starts here after a change, and doubles.
+	maxBeaconInterval = 27 * time.Second // See maxSilence.
 	maxMessageBytes   = 256 << 10
 )
 
