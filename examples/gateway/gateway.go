@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -17,6 +18,10 @@ import (
 
 // session describes one connection.
 type session struct{ ID, User string }
+
+// visitor describes a user in a room. The status is not a part of the session, because a changed entry counts as the
+// newest: an old connection that changed its status could displace a new one.
+type visitor struct{ User, Status string }
 
 // whisper asks a process to show a line to one of its sessions. It is a call, so that the sender learns the outcome.
 type whisper struct{ Session, Line string }
@@ -32,13 +37,13 @@ func (said) Kind() string { return "gateway.said" }
 type gateway struct {
 	node  *cluster.Node
 	users *presence.Directory[session] // by user
-	rooms *presence.Directory[session] // by "<room> <user>"
+	rooms *presence.Directory[visitor] // by "<room> <user>"
 	conns sync.Map                     // the connections of this process, by session ID
 }
 
 // newGateway must run before the node joins.
 func newGateway(node *cluster.Node) *gateway {
-	g := &gateway{node: node, users: presence.New[session](node, "users"), rooms: presence.New[session](node, "rooms")}
+	g := &gateway{node: node, users: presence.New[session](node, "users"), rooms: presence.New[visitor](node, "rooms")}
 
 	cluster.HandleCall(node, func(_ context.Context, m *cluster.Msg[whisper]) (struct{}, error) {
 		conn, ok := g.conns.Load(m.Body.Session)
@@ -85,8 +90,9 @@ func (g *gateway) serve(ctx context.Context, conn net.Conn) {
 type client struct {
 	*gateway
 	session
-	conn net.Conn
-	room string
+	conn      net.Conn
+	room      string
+	leaveRoom func() // removes the current entry from rooms
 }
 
 func (c *client) chat(ctx context.Context, lines *bufio.Scanner) error {
@@ -99,55 +105,77 @@ func (c *client) chat(ctx context.Context, lines *bufio.Scanner) error {
 	}
 	defer logOut()
 
-	leaveRoom, err := c.rooms.Add(c.room+" "+c.User, c.session)
-	if err != nil {
+	if err := c.setStatus("here"); err != nil {
 		return err
 	}
-	defer leaveRoom()
+	defer func() { c.leaveRoom() }()
 
 	go c.yieldToNewerSession(ctx)
 	go c.showVisitors(ctx)
 	go c.showRoom(ctx)
 
 	for lines.Scan() {
-		if err := c.send(ctx, lines.Text()); err != nil {
+		if err := c.handleLine(ctx, lines.Text()); err != nil {
 			show(c.conn, "* "+err.Error())
 		}
 	}
 	return lines.Err()
 }
 
+func (c *client) handleLine(ctx context.Context, line string) error {
+	if status, ok := strings.CutPrefix(line, "/status "); ok {
+		return c.setStatus(status)
+	}
+	return c.send(ctx, line)
+}
+
+// setStatus adds the new entry before it removes the old one, so that the user never seems to have left.
+func (c *client) setStatus(status string) error {
+	remove, err := c.rooms.Add(c.room+" "+c.User, visitor{c.User, status})
+	if err != nil {
+		return err
+	}
+
+	if c.leaveRoom != nil {
+		c.leaveRoom()
+	}
+	c.leaveRoom = remove
+	return nil
+}
+
 // yieldToNewerSession closes the connection once the user has a newer one.
 func (c *client) yieldToNewerSession(ctx context.Context) {
+	isOwn := func(e presence.Entry[session]) bool { return e.Value.ID == c.ID }
+
 	for range c.users.Watch(ctx, c.User) {
-		for rank, e := range c.users.Lookup(c.User) {
-			// An unready entry comes last whatever its age. If it yielded, both connections could end.
-			if e.Value.ID == c.ID && rank > 0 && !e.Unready {
-				show(c.conn, "* you have connected elsewhere")
-				_ = c.conn.Close()
-				return
-			}
+		// Only the first entry of this session counts, because a session that replaces its entry briefly has two.
+		entries := c.users.Lookup(c.User)
+		rank := slices.IndexFunc(entries, isOwn)
+
+		// An unready entry comes last whatever its age. If it yielded, both connections could be closed.
+		if rank > 0 && !entries[rank].Unready {
+			show(c.conn, "* you have connected elsewhere")
+			_ = c.conn.Close()
+			return
 		}
 	}
 }
 
-// showVisitors counts the sessions of each user, because the old and the new one overlap when a user reconnects.
+// showVisitors looks up the user of each event, because entries also come and go when a user reconnects or changes status.
 func (c *client) showVisitors(ctx context.Context) {
-	sessions := map[string]int{}
+	shown := map[string]visitor{}
 	for e := range c.rooms.Watch(ctx, c.room+" ") {
-		user := e.Value.User
-		switch e.Kind {
-		case cluster.Joined:
-			sessions[user]++
-			if sessions[user] == 1 {
-				show(c.conn, "* "+user+" is here")
-			}
-		case cluster.Left:
-			sessions[user]--
-			if sessions[user] == 0 {
-				delete(sessions, user)
-				show(c.conn, "* "+user+" has left")
-			}
+		entries := c.rooms.Lookup(e.Key)
+		last, wasHere := shown[e.Key]
+
+		switch {
+		case len(entries) > 0 && entries[0].Value != last:
+			current := entries[0].Value
+			shown[e.Key] = current
+			show(c.conn, "* "+current.User+" is "+current.Status)
+		case len(entries) == 0 && wasHere:
+			delete(shown, e.Key)
+			show(c.conn, "* "+last.User+" has left")
 		}
 	}
 }

@@ -37,18 +37,18 @@ func logIn(t *testing.T, addr, user string) terminal {
 
 func (term terminal) say(line string) { fmt.Fprintln(term.conn, line) }
 
-func (term terminal) await(want string) {
+func (term terminal) await(want string) (skipped []string) {
 	term.t.Helper()
 	_ = term.conn.SetReadDeadline(time.Now().Add(time.Minute))
 
-	var got []string
 	for term.lines.Scan() {
 		if term.lines.Text() == want {
-			return
+			return skipped
 		}
-		got = append(got, term.lines.Text())
+		skipped = append(skipped, term.lines.Text())
 	}
-	term.t.Fatalf("got %q and the error %v, want %q", got, term.lines.Err(), want)
+	term.t.Fatalf("got %q and the error %v, want %q", skipped, term.lines.Err(), want)
+	return nil
 }
 
 func TestUsersOutliveTheirGateway(t *testing.T) {
