@@ -35,8 +35,10 @@ import (
 )
 
 // RecommendedElectionTimeout usually limits the stall after a crash to a second. It suits servers that are at most
-// 50 ms apart. Use a second or more if they often pause for half a second, and keep the default for more than about 20
-// nodes with handlers, whose Raft groups could otherwise keep repeating their elections after a stall.
+// 50 ms apart, and that have spare CPU. Use a second or more if they often pause for half a second.
+//
+// Each node with handlers adds two Raft groups, whose elections can keep busy servers overloaded after a stall. On such
+// servers, even a second suits only about 20 nodes, so keep the default there: see docs/embedded.md#fast-failover.
 const RecommendedElectionTimeout = 500 * time.Millisecond
 
 // SetElectionTimeout makes the NATS servers in this process start an election after they have not heard from a leader

@@ -2,7 +2,7 @@
 // sequentially for each customer. The business logic is in service.go. The same program runs in three setups:
 //
 //	go run ./examples/orders                  one process, which embeds NATS
-//	CATGA_PEERS=a=host0:6222,b=…,c=… orders   any number of copies, of which those with these CATGA_NAMEs embed NATS
+//	CATGA_PEERS=a=host0:6222,b=…,c=… orders   several copies, of which those with these CATGA_NAMEs embed NATS
 //	NATS_URL=nats://nats:4222 orders          any number of processes on an existing NATS
 //
 // To bring the data of one process to three machines, add CATGA_GROW=true. embedded.ConfigFromEnv lists all variables.

@@ -19,7 +19,8 @@ const scoutName = "catga quorum check"
 type mover struct {
 	options   nats.Options // as they were before the dialer was installed
 	searching sync.Mutex
-	// advertised outlasts the pool, from which a server that loses its routes removes the URLs of its peers.
+	// advertised remembers the URLs of the other servers. A server that loses its routes stops advertising its peers,
+	// so nats.go forgets them just when the connection needs to move.
 	advertised atomic.Pointer[[]string]
 	next       atomic.Pointer[destination] // of the next attempt to reconnect
 }

@@ -38,7 +38,7 @@ func (l *Loop) CallContext() context.Context { return l.calls }
 func (l *Loop) Results() <-chan func() error { return l.results }
 
 // Go calls do in a new goroutine, and has the event loop call the callback that do returns. The callback is dropped once
-// the loop has stopped, because the result of canceled I/O says only that.
+// the loop has stopped, because do was then canceled, and its error says nothing about the state in NATS.
 func (l *Loop) Go(do func() (apply func() error)) {
 	l.wg.Go(func() { l.Post(l.ctx, do()) })
 }
