@@ -226,8 +226,8 @@ func TestSlowWatcherTakesBoundedMemory(t *testing.T) {
 		add(t, d, "room.bob", 1)
 		remove()
 
-		if got := len(d.watchers[len("room.")]["room."][0].pending); got != 2 {
-			t.Errorf("%d events are pending, want 2", got)
+		if got := len(d.watchers[len("room.")]["room."].log); got > 2*minCompaction {
+			t.Errorf("%d events are pending, want at most %d", got, 2*minCompaction)
 		}
 		expectEvent(cluster.Joined, "room.bob@a")
 		expectEvent(cluster.Left, "room.ann@a")

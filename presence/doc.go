@@ -34,7 +34,7 @@
 //
 //   - How are changes numbered, and how is a snapshot divided into pages? journal.go.
 //   - When does a copy have a gap, and how does a snapshot close it? replica.go.
-//   - How are entries found and ordered, and what does a slow watcher get? table.go, index.go, watcher.go.
+//   - How are entries found and ordered, and what does a slow watcher get? table.go, index.go, watcher.go, feed.go.
 //   - What is sent and fetched, and when? protocol.go, publish.go, follow.go, repair.go, request.go.
 //   - How does an observer notice that the last member has died? silence.go.
 //   - How does the node start and stop a directory? link.go.
