@@ -87,7 +87,7 @@ func (c *connection) read(from net.Conn, to *queue, admit func(frame) bool) {
 		if !admitted {
 			continue
 		}
-		send := func() { to.push(parcel{data: f.data, due: c.chooseArrival(to)}) }
+		send := func() { to.push(parcel{data: f.data, due: c.chooseArrival(to, len(f.data))}) }
 		if wait := c.link.reserveDisk(f); wait > 0 {
 			time.AfterFunc(wait, send)
 		} else {
@@ -158,10 +158,13 @@ func (c *connection) strike(t *Trap, p Publish) bool {
 	return t.Effect != CutBefore && t.Effect != LoseRequest
 }
 
-func (c *connection) chooseArrival(direction *queue) time.Time {
+func (c *connection) chooseArrival(direction *queue, size int) time.Time {
 	due := time.Now().Add(c.link.drawLatency())
 	c.link.mu.Lock()
 	defer c.link.mu.Unlock()
+	if c.link.bandwidth > 0 {
+		due = direction.reserveTransfer(due, time.Duration(8*size)*time.Second/time.Duration(c.link.bandwidth))
+	}
 	if direction == c.toServer && c.link.heldUntil.After(due) {
 		due = c.link.heldUntil
 	}
@@ -207,16 +210,28 @@ type parcel struct {
 
 // queue is an unbounded FIFO queue with one reader.
 type queue struct {
-	mu      sync.Mutex
-	changed sync.Cond
-	parcels []parcel
-	closed  bool
+	mu        sync.Mutex
+	changed   sync.Cond
+	parcels   []parcel
+	closed    bool
+	busyUntil time.Time // See reserveTransfer.
 }
 
 func newQueue() *queue {
 	q := &queue{}
 	q.changed.L = &q.mu
 	return q
+}
+
+// reserveTransfer returns the end of a transfer that begins at the earliest time, or after the previous transfer.
+func (q *queue) reserveTransfer(earliest time.Time, length time.Duration) time.Time {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.busyUntil.Before(earliest) {
+		q.busyUntil = earliest
+	}
+	q.busyUntil = q.busyUntil.Add(length)
+	return q.busyUntil
 }
 
 func (q *queue) push(p parcel) {
