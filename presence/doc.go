@@ -30,12 +30,16 @@
 // intervals. A node that sees a new member or a gap in the numbers fetches a snapshot of that member's entries. These
 // messages need no quorum, pass through no middleware, and appear in no statistics or traces.
 //
+// Broadcasts have flow control, so that they do not delay the renewal of a lease. If a member cannot keep up, the owner
+// only announces its changes, and each node fetches them at its own pace.
+//
 // # Where to look
 //
 //   - How are changes numbered, and how is a snapshot divided into pages? journal.go.
 //   - When does a copy have a gap, and how does a snapshot close it? replica.go.
 //   - How are entries found and ordered, and what does a slow watcher get? table.go, index.go, watcher.go, feed.go.
 //   - What is sent and fetched, and when? protocol.go, publish.go, follow.go, repair.go, request.go.
+//   - How much may be in flight? window.go, throttle.go.
 //   - How does an observer notice that the last member has died? silence.go.
 //   - How does the node start and stop a directory? link.go.
 //   - How does the dashboard count and search entries without a copy? query.go.

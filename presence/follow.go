@@ -21,7 +21,8 @@ type peer[T any] struct {
 	mayBeBehind signal
 	stop        context.CancelFunc
 	wasHeard    bool
-	err         error // the result of the latest repair
+	err         error     // the result of the latest repair
+	pages       pageSizer // Only keepRepairing uses it.
 
 	isUnreadyInView bool
 	isSilent        bool      // Only an observer sets it; see detectSilence.
@@ -94,6 +95,7 @@ func (d *Directory[T]) startPeer(ctx context.Context, m presencelink.Member) *pe
 		incarnation: m.Incarnation,
 		mayBeBehind: newSignal(),
 		stop:        stop,
+		pages:       newPageSizer(),
 		overdueAt:   time.Now().Add(probeInterval),
 	}
 
@@ -141,10 +143,19 @@ func (d *Directory[T]) receiveBatch(m *nats.Msg) {
 	}
 	p.recordContact(time.Now())
 
-	hadGap := p.hasGap() // Its repair continues until no gap is left.
-	p.applyBatch(b.After, changes)
-	if p.hasGap() && !hadGap {
+	wasComplete := p.isComplete() // Otherwise a repair is running, which continues until the copy is complete.
+	p.acceptBatch(b.After, b.Oldest, changes)
+	if wasComplete && !p.isComplete() {
 		p.mayBeBehind.raise()
+	}
+}
+
+// acceptBatch lets a new copy begin with a snapshot, because the backlog can be much larger than the current entries.
+func (p *peer[T]) acceptBatch(after, oldest uint64, changes []*item[T]) {
+	if p.wasHeard || p.hasGap() {
+		p.applyOrDefer(after, oldest, changes)
+	} else {
+		p.applyBatch(after, changes)
 	}
 }
 

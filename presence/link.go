@@ -23,6 +23,7 @@ type link[T any] struct {
 	*Directory[T]
 	subscriptions []*nats.Subscription
 	stop          context.CancelFunc // nil before Start
+	stopServing   context.CancelFunc // nil unless a member has called Open
 }
 
 var _ presencelink.Directory = (*link[int])(nil)
@@ -37,8 +38,11 @@ func (l *link[T]) Open(ctx context.Context, isMember bool) error {
 	publish := []string{l.names.PresenceSnapshot("*", l.name)}
 	handlers := map[string]nats.MsgHandler{changes: l.receiveBatch}
 	if isMember {
+		serving, stop := context.WithCancel(context.WithoutCancel(ctx))
+		l.stopServing = stop
+
 		publish = append(publish, changes)
-		handlers[l.names.PresenceSnapshot(l.node.ID(), l.name)] = l.servePage
+		handlers[l.names.PresenceSnapshot(l.node.ID(), l.name)] = func(m *nats.Msg) { l.servePage(serving, m) }
 	}
 
 	subjects := slices.Sorted(maps.Keys(handlers))
@@ -89,6 +93,9 @@ func (l *link[T]) Close() {
 	if l.stop != nil {
 		l.stop()
 	}
+	if l.stopServing != nil {
+		l.stopServing()
+	}
 
 	for _, sub := range l.subscriptions {
 		_ = sub.Unsubscribe() // It fails only if the connection is closing, which ends the subscription too.
@@ -121,7 +128,7 @@ func (l *link[T]) Versions() map[string]presencelink.Version {
 		l.own.node: {Seq: l.journal.seq, IsComplete: l.isSynced, IsUnready: l.own.isUnready},
 	}
 	for id, p := range l.peers {
-		versions[id] = presencelink.Version{Seq: p.seq, IsComplete: p.wasHeard && !p.hasGap(), IsUnready: p.isUnready}
+		versions[id] = presencelink.Version{Seq: p.seq, IsComplete: p.wasHeard && p.isComplete(), IsUnready: p.isUnready}
 	}
 	return versions
 }

@@ -31,6 +31,7 @@ type batch struct {
 	Node        string   `json:"node"`
 	Incarnation uint64   `json:"incarnation"`
 	After       uint64   `json:"after"`
+	Oldest      uint64   `json:"oldest,omitempty"` // See journal.findOldest.
 	Changes     []change `json:"changes,omitempty"`
 }
 
@@ -38,6 +39,8 @@ type batch struct {
 type pageRequest struct {
 	After uint64 `json:"after,omitempty"`
 	Until uint64 `json:"until,omitempty"`
+	From  uint64 `json:"from,omitempty"`  // It asks for the changes that begin with this number instead.
+	Limit int    `json:"limit,omitempty"` // the preferred size of the reply in bytes
 
 	Query *directories.Query `json:"query,omitempty"` // If it is set, the reply is its result instead of a page.
 }
@@ -45,12 +48,14 @@ type pageRequest struct {
 // newest is the Until of the first page of a snapshot. The later pages use the Seq of the first.
 const newest = math.MaxInt64
 
-// page is a part of a snapshot. Seq is the owner's latest sequence number.
+// page is a part of a snapshot, with Entries, or of the backlog, with Changes. Seq is the owner's latest sequence number.
 type page struct {
 	Incarnation uint64   `json:"incarnation"`
 	Seq         uint64   `json:"seq"`
+	Oldest      uint64   `json:"oldest,omitempty"`
 	More        bool     `json:"more,omitempty"`
 	Entries     []change `json:"entries,omitempty"`
+	Changes     []change `json:"changes,omitempty"`
 }
 
 // encodeMessage leaves the values as they are, because escaping HTML could make them exceed maxSize.
@@ -63,27 +68,31 @@ func encodeMessage(body any) []byte {
 }
 
 func decodeBatch(data []byte) (b batch, err error) {
-	if json.Unmarshal(data, &b) != nil || b.After >= newest {
+	if json.Unmarshal(data, &b) != nil || b.After >= newest || !areConsecutive(b.Changes, b.After+1) {
 		return batch{}, errMalformed
-	}
-
-	for i, c := range b.Changes {
-		seq := b.After + uint64(i) + 1
-		isAddition := !c.isRemoval() && c.ID == seq
-		isRemoval := c.isRemoval() && 0 < c.ID && c.ID < seq
-		if !isAddition && !isRemoval {
-			return batch{}, errMalformed
-		}
 	}
 	return b, nil
 }
 
+// areConsecutive reports whether the changes can have the sequence numbers that begin with from.
+func areConsecutive(changes []change, from uint64) bool {
+	for i, c := range changes {
+		seq := from + uint64(i)
+		isAddition := !c.isRemoval() && c.ID == seq
+		isRemoval := c.isRemoval() && 0 < c.ID && c.ID < seq
+		if !isAddition && !isRemoval {
+			return false
+		}
+	}
+	return true
+}
+
 // decodePage accepts only ascending IDs in the requested range, so that every snapshot comes to an end.
 func decodePage(data []byte, q pageRequest) (p page, err error) {
-	if json.Unmarshal(data, &p) != nil {
+	if json.Unmarshal(data, &p) != nil || !areConsecutive(p.Changes, q.From) {
 		return page{}, errMalformed
 	}
-	if p.More && len(p.Entries) == 0 {
+	if q.From == 0 && p.More && len(p.Entries) == 0 {
 		return page{}, errMalformed
 	}
 

@@ -14,7 +14,10 @@ func FuzzMessages(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		r := newReplica(newTable(func(cluster.EventKind, *item[int]) {}), "a")
 		if b, err := decodeBatch(data); err == nil {
-			r.applyBatch(b.After, toItems(b.Changes))
+			r.applyOrDefer(b.After, b.Oldest, toItems(b.Changes))
+		}
+		if p, err := decodePage(data, pageRequest{From: r.seq + 1}); err == nil {
+			r.applyBacklog(r.seq+1, p, toItems(p.Changes))
 		}
 		if p, err := decodePage(data, r.beginSnapshot()); err == nil {
 			r.applyBatch(p.Seq, nil)

@@ -9,16 +9,20 @@ import "github.com/catga/catga-go/cluster"
 // Changes are applied as they arrive, even after a gap, because an ID is added once and removed once. A snapshot that
 // began at sequence number S then decides about the IDs up to S. A removal that is newer than a page was made after
 // beginSnapshot, so it is either in snapshot.removed, or still to come, or part of a gap above S.
+//
+// Changes that the owner has announced instead of broadcasting them leave no gap. The copy is then merely behind, and
+// ignores later batches until it has fetched the backlog, which keeps the changes in order.
 type replica[T any] struct {
 	table     *table[T]
 	node      string
 	isUnready bool
 	items     map[uint64]*item[T]
 
-	seq      uint64    // the latest change that is known
-	missing  uint64    // the latest change that was missed, or 0
-	snapshot *snapshot // nil unless one is being fetched
-	fetches  uint32    // the number of the latest snapshot
+	seq       uint64    // the latest change that was applied or missed
+	announced uint64    // the latest change that is known to be in the backlog
+	missing   uint64    // the latest change that was missed, or 0
+	snapshot  *snapshot // nil unless one is being fetched
+	fetches   uint32    // the number of the latest snapshot
 }
 
 type snapshot struct {
@@ -47,13 +51,52 @@ func (r *replica[T]) applyBatch(after uint64, changes []*item[T]) {
 		}
 
 		r.remove(c.id)
-		if r.snapshot != nil {
+		if r.snapshot != nil && c.id <= r.snapshot.next.Until {
 			r.snapshot.removed[c.id] = true
 		}
 	}
 }
 
 func (r *replica[T]) hasGap() bool { return r.missing != 0 }
+
+func (r *replica[T]) isBehind() bool { return r.announced > r.seq }
+
+func (r *replica[T]) isComplete() bool { return !r.hasGap() && !r.isBehind() }
+
+// applyOrDefer is like applyBatch, unless the batch skips changes that are in the backlog, which begins with oldest.
+func (r *replica[T]) applyOrDefer(after, oldest uint64, changes []*item[T]) {
+	isNextRetained := oldest != 0 && oldest <= r.seq+1
+	if after > r.seq && isNextRetained {
+		r.announced = max(r.announced, after+uint64(len(changes)))
+		return
+	}
+	r.applyBatch(after, changes)
+}
+
+// applyBacklog applies the reply to a request for the changes that begin with from. If they are gone, it leaves a gap.
+func (r *replica[T]) applyBacklog(from uint64, p page, changes []*item[T]) {
+	if len(changes) == 0 {
+		r.announced = 0
+		r.applyBatch(p.Seq, nil)
+		return
+	}
+	r.applyBatch(from-1, changes)
+}
+
+// resumeSnapshot returns the request for the next page of an interrupted snapshot, or begins a new one.
+func (r *replica[T]) resumeSnapshot() pageRequest {
+	if r.snapshot == nil {
+		return r.beginSnapshot()
+	}
+	return r.snapshot.next
+}
+
+// suspendSnapshot drops a snapshot that has no page yet, because it would collect removals without a bound.
+func (r *replica[T]) suspendSnapshot() {
+	if r.snapshot != nil && r.snapshot.next.After == 0 {
+		r.snapshot = nil
+	}
+}
 
 // beginSnapshot returns the request for the first page.
 func (r *replica[T]) beginSnapshot() pageRequest {
@@ -81,7 +124,8 @@ func (r *replica[T]) applyPage(p page, items []*item[T]) pageRequest {
 
 func (r *replica[T]) completeSnapshot() {
 	seq := r.snapshot.next.Until
-	// The owner cannot be behind its copy, so such a number came from garbage. It must not hide the real changes.
+	// The owner cannot be behind its copy, so a higher number in the copy stems from a corrupt message. Keeping it would
+	// make the copy ignore the owner's next changes as duplicates.
 	wasMisled := r.snapshot.knownSeq > seq
 	r.snapshot = nil
 

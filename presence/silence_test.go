@@ -46,6 +46,7 @@ func TestObserverMarksTheLastMember(t *testing.T) {
 }
 
 func TestOwnOutageMarksNothing(t *testing.T) {
+	natstest.Heavy(t)
 	faults := map[string]func(*testbed.Link){"cut": (*testbed.Link).Cut, "silent": (*testbed.Link).Silence}
 	for name, fail := range faults {
 		t.Run(name, func(t *testing.T) {
