@@ -61,6 +61,8 @@ func (h *handler) addManagementRoutes(add func(pattern string, need Action, f ro
 	handle("POST groups/rewind", Seek, h.seekGroup("beginning", (*cluster.Node).RewindGroup))
 	handle("POST groups/skip", Seek, h.seekGroup("end", (*cluster.Node).SkipGroup))
 	handle("POST schedules/trigger", Run, h.triggerSchedule)
+	handle("GET presence", Read, h.serveDirectories)
+	handle("GET presence/{name}", Read, h.serveDirectory)
 	handle("GET streams", Read, h.serveStreams)
 	handle("POST streams/{name}", Configure, h.updateStream)
 	handle("POST nodes/{id}/retire", Retire, h.retireNode)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/presence"
 )
 
 // observer looks at the cluster of one node, as a NATS user with these permissions.
@@ -27,6 +28,8 @@ func observer(t *testing.T, permissions string) *Inspector {
 		t.Fatal(err)
 	}
 	cluster.Handle(member, func(context.Context, *cluster.Msg[job]) error { return nil })
+	_, err = presence.New[string](member, "users").Add("ann", "phone")
+	must(t, err)
 	if err := member.Join(t.Context()); err != nil {
 		t.Fatal(err)
 	}

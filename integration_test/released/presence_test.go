@@ -4,9 +4,14 @@ package released_test
 
 import (
 	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/dashboard"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/presence"
 )
@@ -58,4 +63,40 @@ func TestPresenceBesideThePreviousRelease(t *testing.T) {
 		}
 	}
 	old.leave(t)
+}
+
+// The long keys make the snapshot of the older node span several pages.
+func TestDashboardSearchesPresenceOfBothVersions(t *testing.T) {
+	url := natstest.Start(t).URL()
+	for id, program := range map[string]string{"old": must(t, previous.program), "new": must(t, current.program)} {
+		p := start(t, program, spec{ID: id, URL: url, API: ninthAPI})
+		p.await(t, "joined")
+		for i := range 60 {
+			p.run(t, "log-in", fmt.Sprintf("%0900d", i))
+		}
+		p.run(t, "log-in", "ann")
+	}
+
+	n, err := cluster.New(natstest.Dial(t, url), cluster.Config{Cluster: "shop"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.Close()
+	if err := n.Observe(bounded(t)); err != nil {
+		t.Fatal(err)
+	}
+
+	handler := dashboard.Handler(n, dashboard.Config{Authorize: func(*http.Request, dashboard.Action) error { return nil }})
+	for path, parts := range map[string][]string{
+		"presence":                {`"node":"new","count":61`, `"node":"old","count":61`},
+		"presence/users?prefix=a": {`"matches":2`, `"id":"new.61"`, `"id":"old.61"`},
+	} {
+		response := httptest.NewRecorder()
+		handler.ServeHTTP(response, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/api/v1/"+path, nil))
+		for _, want := range parts {
+			if !strings.Contains(response.Body.String(), want) {
+				t.Errorf("GET %s = %s, want %s", path, response.Body, want)
+			}
+		}
+	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/jobs"
+	"github.com/catga/catga-go/presence"
 	"github.com/catga/catga-go/state"
 )
 
@@ -30,6 +31,7 @@ func (Notice) Kind() string { return "notice" }
 func handleFeatures(n *cluster.Node) *cluster.Tasks {
 	cluster.HandleCall(n, func(context.Context, *cluster.Msg[Quote]) (int, error) { return 42, nil })
 	cluster.Handle(n, func(context.Context, *cluster.Msg[Notice]) error { return nil }, cluster.ClusterLimit(4))
+	_, _ = presence.New[string](n, "staff").Add("ann", "laptop") // This entry is within all limits.
 	return cluster.Spread(n, "scrape", func(ctx context.Context, _ string, _ cluster.Term) error {
 		<-ctx.Done()
 		return nil

@@ -8,6 +8,7 @@
 //	shop node NAME URL ADDR statuses like the first, with a job in each status
 //	shop node NAME URL ADDR office   like the first, with jobs, backlogs and consumer groups to manage
 //	shop node NAME URL ADDR features like the first, with every feature and no fault
+//	shop node NAME URL ADDR gateway  like the first, with presence entries; NAME is gateway-N
 //	shop node NAME URL ADDR trouble  like the first, with faults to find and repair
 //	shop node NAME URL ADDR sagas    the same, with faults that cause neither a backlog nor a dead letter
 package main
@@ -47,7 +48,7 @@ func main() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		cancel()
 	}()
-	err := errors.New("usage: shop nats ADDR DIR | shop peer N DIR PEERS | shop node NAME URL ADDR [read|statuses|office|features|trouble|sagas]")
+	err := errors.New("usage: shop nats ADDR DIR | shop peer N DIR PEERS | shop node NAME URL ADDR [read|statuses|office|features|gateway|trouble|sagas]")
 	switch args := os.Args[1:]; {
 	case len(args) == 3 && args[0] == "nats":
 		err = runNATS(ctx, embedded.Config{Addr: args[1], Dir: args[2]})
@@ -88,8 +89,14 @@ func runNode(ctx context.Context, name, url, addr, mode string) error {
 		return err
 	}
 	defer nc.Close()
+
+	var lease time.Duration
+	if mode == "gateway" {
+		lease = 2 * time.Minute // A hung gateway must stay a member while a test looks at it.
+	}
+
 	n, err := cluster.New(nc, cluster.Config{
-		Cluster: "shop", Node: name, Endpoint: hostileText,
+		Cluster: "shop", Node: name, Endpoint: hostileText, Lease: lease,
 		Metadata: map[string]string{
 			"service": "orders", "zone": hostileText, "version": "1.0" + hostileText,
 			hostileText: hostileText,
@@ -122,6 +129,10 @@ func runNode(ctx context.Context, name, url, addr, mode string) error {
 		handleBackOffice(n)
 		tasks := handleFeatures(n)
 		seed = func(ctx context.Context, n *cluster.Node) error { return seedFeatures(ctx, n, tasks) }
+	case "gateway":
+		if err := addGatewayEntries(n); err != nil {
+			return err
+		}
 	case "trouble":
 		t := &trouble{}
 		t.handle(n)
