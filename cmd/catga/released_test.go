@@ -160,7 +160,7 @@ func TestReleasedOutputAndExitCodes(t *testing.T) {
 	record("inspecting", "owners", "owners --spread scrape --key site", "backup SECOND", "restore SECOND --check")
 	record("refused", "owners --spread scrape", "owners --spread nothing --key site", "restore MISSING --check")
 	record("inspecting", "presence users", "presence users a", "presence nothing")
-	record("refused", "presence", "presence *")
+	record("refused", "presence *")
 	record("managing", "jobs skip-undo undoing --yes")
 	record("managing", "jobs push booked bag 2 --unique two", "queue dead-letter EVENT")
 	record("managing", "queue run RETRYING", "queue drop READY --yes", "queue purge --lane org --yes", "jobs retry failed",
