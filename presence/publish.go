@@ -110,7 +110,7 @@ func (d *Directory[T]) servePage(ctx context.Context, m *nats.Msg) {
 		return
 	}
 	if q.Query != nil {
-		d.serveQuery(m, *q.Query)
+		d.serveQuery(ctx, m, *q.Query)
 		return
 	}
 

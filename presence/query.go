@@ -1,6 +1,8 @@
 package presence
 
 import (
+	"context"
+
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/inspect/directories"
@@ -11,7 +13,7 @@ import (
 const queryChunk = 1024
 
 // serveQuery counts or searches this node's own entries for a reader that has no copy, such as the dashboard.
-func (d *Directory[T]) serveQuery(m *nats.Msg, q directories.Query) {
+func (d *Directory[T]) serveQuery(ctx context.Context, m *nats.Msg, q directories.Query) {
 	d.mu.RLock()
 	result := directories.Result{Count: len(d.own.items)}
 	until := d.journal.seq
@@ -21,8 +23,9 @@ func (d *Directory[T]) serveQuery(m *nats.Msg, q directories.Query) {
 		result = d.searchJournal(q, until)
 	}
 
-	reply := directories.Reply{Incarnation: d.ownIncarnation(), Result: &result}
-	_ = m.Respond(encodeMessage(reply)) // The reader reports the missing reply.
+	data := encodeMessage(directories.Reply{Incarnation: d.ownIncarnation(), Result: &result})
+	_ = m.Respond(data) // The reader reports the missing reply.
+	d.throttleReplies(ctx, len(data))
 }
 
 // searchJournal stops at the ID until, so that it finishes under constant changes.
