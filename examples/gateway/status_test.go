@@ -41,10 +41,13 @@ func TestStatusChangesAreNoDepartures(t *testing.T) {
 			c.Settle()
 		}
 
-		for _, term := range []terminal{ann, bob} {
-			if got := term.await("* ann is in meeting 20"); slices.Contains(got, "* ann has left") {
-				t.Errorf("got %q, want ann to stay in the room", got)
-			}
+		got := slices.Concat(ann.await("* ann is in meeting 20"), bob.await("* ann is in meeting 20"))
+
+		c.Settle()
+		ann.say("/status back") // This line follows whatever the watchers have yet to report.
+		got = slices.Concat(got, ann.await("* ann is back"), bob.await("* ann is back"))
+		if slices.Contains(got, "* ann has left") {
+			t.Errorf("got %q, want ann to stay in the room", got)
 		}
 
 		_ = ann.conn.Close()
