@@ -25,10 +25,10 @@ var idleRequests = map[string]float64{
 	"STREAM.INFO.KV_catga-locks_test":    8,
 
 	// The periodic check of the node, and the watchdogs of its consumers.
-	"CONSUMER.INFO.catga_test_FANOUT": 12,
-	"CONSUMER.INFO.catga_test_LATER":  12,
-	"CONSUMER.INFO.catga_test_MAIL":   12,
-	"CONSUMER.INFO.catga_test_WORK":   12,
+	"CONSUMER.INFO.catga_test_FANOUT": 4,
+	"CONSUMER.INFO.catga_test_LATER":  4,
+	"CONSUMER.INFO.catga_test_MAIL":   4,
+	"CONSUMER.INFO.catga_test_WORK":   4,
 	"STREAM.INFO.catga_test_FANOUT":   7,
 	"STREAM.INFO.catga_test_MAIL":     7,
 	"STREAM.INFO.catga_test_WORK":     14,
@@ -86,6 +86,9 @@ func TestTroublesOfThreeServersBeginWithFewIdleRequests(t *testing.T) {
 			}
 		}
 		t.Logf("%.2f requests per node and second", total/60)
+		if total/60 >= 3 {
+			t.Error("want fewer than 3")
+		}
 		if len(rates) != len(idleRequests) {
 			t.Errorf("got %d types of requests, want %d: %v", len(rates), len(idleRequests), rates)
 		}

@@ -11,18 +11,28 @@ import (
 func (q *Queue) Check(ctx context.Context) error { return checkPullers(ctx, q.listPullers()) }
 
 // Recheck is Check for periodic use. A consumer that serves pull requests evidently exists, so Recheck looks up only one
-// of those per stream, which shows whether this node still has its permissions.
+// of those, which shows whether this node still has its permissions. The streams take turns while the checks succeed.
 func (q *Queue) Recheck(ctx context.Context) error {
-	var chosen []*puller
-	isCovered := map[string]bool{}
+	var chosen, samples []*puller
+	isSampled := map[string]bool{}
 	for _, p := range q.listPullers() {
-		isServed := p.unanswered.Load() == 0 && !p.isRepairing.Load()
-		if !isServed || !isCovered[p.stream] {
+		switch {
+		case p.unanswered.Load() > 0 || p.isRepairing.Load() || p.refusals.check() != nil:
 			chosen = append(chosen, p)
+		case !isSampled[p.stream]:
+			isSampled[p.stream] = true
+			samples = append(samples, p)
 		}
-		isCovered[p.stream] = true
 	}
-	return checkPullers(ctx, chosen)
+	if len(samples) > 0 {
+		chosen = append(chosen, samples[q.recheckTurn.Load()%uint32(len(samples))])
+	}
+
+	err := checkPullers(ctx, chosen)
+	if err == nil {
+		q.recheckTurn.Add(1)
+	}
+	return err
 }
 
 func (q *Queue) listPullers() []*puller {
