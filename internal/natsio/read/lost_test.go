@@ -94,3 +94,35 @@ func TestDroppedReadIsRepeatedWithoutAnElection(t *testing.T) {
 		t.Errorf("got the error %v after %d attempts, want nil after 2", err, attempts)
 	}
 }
+
+func TestSlowAnswersSpaceThePollsOfALargeCluster(t *testing.T) {
+	for _, c := range []struct {
+		members   int
+		roundTrip time.Duration
+		want      int
+	}{
+		{members: 32, roundTrip: 300 * time.Millisecond, want: 10},
+		{members: 200, roundTrip: 30 * time.Millisecond, want: 10},
+		{members: 200, roundTrip: 150 * time.Millisecond, want: 2},
+		{members: 200, roundTrip: time.Minute, want: 1},
+	} {
+		natstest.Bubble(t, func(t *testing.T) {
+			nc := natstest.Memory(t).Dial(t)
+			polls, err := nc.SubscribeSync("info")
+			must(t, err)
+			ctx, cancel := context.WithCancel(Urgently(t.Context()))
+			defer cancel()
+
+			d := LossDetectorOf(nc)
+			d.Pacer().SetMembers(t, c.members)
+			d.Pacer().RecordAnswer(c.roundTrip)
+			id := d.Add(Request{Conn: nc, Context: ctx, Abort: cancel, IsWrite: true, Name: "info", InfoSubjectOf: identity})
+			defer d.Remove(id)
+
+			time.Sleep(natsio.RequestTimeout + time.Millisecond) // The time is fake.
+			if got, _, _ := polls.Pending(); got != c.want {
+				t.Errorf("%d members, and answers after %v: %d polls, want %d", c.members, c.roundTrip, got, c.want)
+			}
+		})
+	}
+}
