@@ -164,7 +164,12 @@ func (q *Queue) reloadPauses(ctx context.Context, changed <-chan *nats.Msg, load
 		}
 		poll := time.Since(loadedAt) > q.pauses.pollInterval()
 		if now := q.currentSession(); (stale || poll || now != loadedIn) && q.NC.IsConnected() {
-			stale, loadedAt, loadedIn = q.LoadPauses(ctx) != nil, time.Now(), now
+			began := time.Now()
+			stale = q.LoadPauses(ctx) != nil
+			loadedAt, loadedIn = time.Now(), now
+			if stale {
+				natsio.PacerOf(q.NC).Pause(ctx, began.Add(-tickInterval))
+			}
 		}
 	}
 }

@@ -9,8 +9,12 @@ import (
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
-// watchdogInterval is the time between two checks of a consumer.
-const watchdogInterval = 10 * time.Second
+const (
+	// watchdogInterval is the time between two checks of a consumer.
+	watchdogInterval = 10 * time.Second
+	// maxWatchdogDelay is how long the outage of a large cluster can postpone a check.
+	maxWatchdogDelay = 30 * time.Second
+)
 
 // watchdogState is the watchdog of a puller. It looks for messages that NATS should have delivered: those behind a
 // consumer on a full server, and overdue ones in LATER or WAITS.
@@ -31,6 +35,10 @@ func (p *puller) runWatchdogIfDue() {
 		*w = watchdogState{nextCheck: time.Now().Add(watchdogInterval)}
 		return
 	}
+	if natsio.PacerOf(p.q.NC).IsSlowing() && time.Since(w.nextCheck) < maxWatchdogDelay {
+		return
+	}
+
 	if w.checkOverdue == nil && (p.base == msgstore.Later || p.base == msgstore.Waits) {
 		w.checkOverdue = p.q.NewWatchdog(p.base).Check
 	}
