@@ -11,6 +11,9 @@ import (
 const (
 	// dormantAfter is how long an offline node keeps its mailbox consumer, so that a restart does not have to create one.
 	dormantAfter = 5 * time.Minute
+	// startupGrace is how long a new member considers no node dormant. If the whole cluster was down, all other nodes
+	// look dormant to the first one, although they are about to start too.
+	startupGrace = time.Minute
 	// minDeletionInterval limits the cost of a crash loop, in which every crash causes a scan. It allows several attempts
 	// before the record of an anonymous node expires.
 	minDeletionInterval = 10 * time.Second
@@ -61,7 +64,7 @@ func (r *Recovery) classifyNode(node string) queue.Absence {
 		return queue.Exited
 	case m.Retired, !m.Anonymous && !r.q.MayReturn(node):
 		return queue.Abandoned
-	case r.q.Clock.Since(m.LastSeen) >= dormantAfter:
+	case r.q.Clock.Since(m.LastSeen) >= dormantAfter && time.Since(r.startedAt) >= startupGrace:
 		return queue.Dormant
 	}
 	return queue.Expected
