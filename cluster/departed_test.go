@@ -376,7 +376,12 @@ func TestNodeReturnsDuringTheDeletionOfItsConsumers(t *testing.T) {
 
 					b := f.newPod("b")
 					f.stallNext(b, "CONSUMER.CREATE.catga_shop_FANOUT", c.updateDelay)
+					began := time.Now()
 					f.must(b.Join(f.Context()))
+					if took := time.Since(began); took > 3*time.Second {
+						f.Errorf("Join took %v, want it to return once the deletion is decided", took)
+					}
+
 					f.send(cluster.To("b"), "new mail")
 					f.send(cluster.All(), "new broadcast")
 					f.must(<-joined)
@@ -394,4 +399,19 @@ func TestNodeReturnsDuringTheDeletionOfItsConsumers(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestFirstNodeAfterADowntimeSparesTheMailboxesOfTheOthers(t *testing.T) {
+	natstest.Heavy(t)
+	runFleet(t, func(f *fleet) {
+		f.joinAndLeave("b")
+		f.must(f.keeper.Leave(f.Context()))
+		f.pass(10 * time.Minute)
+
+		f.keeper = f.join("keeper")
+		f.pass(30 * time.Second)
+		f.wantConsumers(wire.Mail, "b")
+		f.pass(2 * time.Minute)
+		f.wantConsumers(wire.Mail)
+	})
 }

@@ -28,6 +28,8 @@ const (
 	deletionNotice = 8 * time.Second
 	// viewLag is how long a registration takes to reach the view of a connected node, and a pause to reach its consumer.
 	viewLag = time.Second
+	// deletionPollInterval is how often a joining node looks for the outcome of an announced deletion.
+	deletionPollInterval = 250 * time.Millisecond
 )
 
 // peerConsumer is the mailbox consumer or the broadcast consumer of another node.
@@ -78,6 +80,8 @@ func (c peerConsumer) deleteIfAllowed(ctx context.Context, allows deletionRule) 
 		return false, err
 	}
 	if ok, err := allows(ctx, info); err != nil || !ok {
+		// The node may have returned, and be waiting for the end of the pause. If this fails, the pause expires.
+		_, _ = c.q.JS.ResumeConsumer(ctx, c.stream, c.name())
 		return false, err
 	}
 
@@ -88,20 +92,23 @@ func (c peerConsumer) deleteIfAllowed(ctx context.Context, allows deletionRule) 
 // announcesDeletion tells the rest of a pause by deleteIfAllowed from the longer pause of an operator.
 func announcesDeletion(left time.Duration) bool { return left > 0 && left <= 2*deletionNotice }
 
-// awaitDeletion waits for the end of a pause by deleteIfAllowed, if the latest info has shown one, and then looks the
-// consumer up again.
+// awaitDeletion waits for the end of a pause by deleteIfAllowed, if the latest info has shown one. It returns
+// jetstream.ErrConsumerNotFound if the consumer is deleted meanwhile.
 func (c *consumer) awaitDeletion(ctx context.Context) error {
-	left := time.Duration(c.pauseLeft.Load())
-	if !announcesDeletion(left) {
-		return nil
+	for announcesDeletion(time.Duration(c.pauseLeft.Load())) {
+		if !natsio.Sleep(ctx, deletionPollInterval) {
+			return context.Cause(ctx)
+		}
+
+		err := natsio.RetryTransient(ctx, func(ctx context.Context) error {
+			_, err := c.fetchInfo(ctx)
+			return err
+		})
+		if err != nil {
+			return err
+		}
 	}
-	if !natsio.Sleep(ctx, left) {
-		return context.Cause(ctx)
-	}
-	return natsio.RetryTransient(ctx, func(ctx context.Context) error {
-		_, err := c.fetchInfo(ctx)
-		return err
-	})
+	return nil
 }
 
 // isVacant reports whether the node of a consumer is neither a member, nor joining, nor pulling from it.
