@@ -11,7 +11,12 @@ import (
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/shutdown"
+	"github.com/catga/catga-go/routing/internal/dispatch"
 )
+
+// errNoCheckpoint replaces shutdown.ErrSilent if NATS keeps answering with an outdated checkpoint.
+var errNoCheckpoint = fmt.Errorf("NATS responds, but a dispatcher has not stored its checkpoint: "+
+	"run `catga status` to look for an unresponsive node or a full stream (%w)", context.DeadlineExceeded)
 
 // Drain shuts the Router down gracefully. No new handlers start, running handlers finish and may still send, and
 // unstarted messages go to other nodes. The other nodes must already know that this one is leaving.
@@ -111,6 +116,9 @@ func (d *drain) AwaitConfirmations(ctx context.Context) error {
 		func() error { return d.all.keys.FlushCheckpoints(ctx) },
 		func() error { return d.all.groups.FlushCheckpoints(ctx) },
 	)
+	if errors.Is(err, dispatch.ErrNotRecorded) && errors.Is(context.Cause(ctx), shutdown.ErrSilent) {
+		return errNoCheckpoint
+	}
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}

@@ -45,10 +45,14 @@ func (f Flush) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
+	var reason error // the result of the last check that ctx has not interrupted
 	for misses := 0; ; {
 		err := f.checkOnce(ctx)
 		if err == nil || natsio.IsPermanent(err) {
 			return err
+		}
+		if reason == nil || ctx.Err() == nil {
+			reason = err
 		}
 
 		isAtLimit := errors.Is(err, ErrSizeLimit)
@@ -65,7 +69,7 @@ func (f Flush) Run(ctx context.Context) error {
 		}
 
 		if !natsio.Sleep(ctx, flushInterval) {
-			return natsio.AddContextError(ctx, err)
+			return natsio.AddContextError(ctx, reason)
 		}
 	}
 }
