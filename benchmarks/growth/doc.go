@@ -24,5 +24,5 @@
 //   - suite.go runs the trials and computes the ratios.
 //   - trial.go is the client process, and workload.go has the messages and checks that operations share.
 //   - queues.go, calls.go, keys.go, lanes.go, events.go, queued.go, deadletters.go, topics.go, state.go, jobs.go,
-//     locks.go, cluster.go and oversized.go define the operations.
+//     locks.go, cluster.go, presence.go and oversized.go define the operations.
 package growth

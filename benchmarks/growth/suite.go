@@ -35,7 +35,7 @@ type operation struct {
 var operations = slices.Concat(
 	queueOperations, callOperations, keyOperations, laneOperations, eventOperations, queuedOperations,
 	deadLetterOperations, topicOperations, stateOperations, jobOperations, lockOperations, clusterOperations,
-	oversizedOperations,
+	presenceOperations, oversizedOperations,
 )
 
 // sample is the result of one trial.
