@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/dashboard"
@@ -38,6 +39,53 @@ func TestVersionsSharePresence(t *testing.T) {
 		a.leave(t)
 		b.run(t, "present", "bob=b")
 	})
+}
+
+// A hung member makes the current version announce a burst instead of broadcasting it. The previous release must get the
+// entries promptly in both cases, and all nodes have its permissions.
+func TestPreviousReleaseSeesABurstPromptly(t *testing.T) {
+	natstest.Scenario(t)
+	must(t, current.program) // A build between the measurements would let the load of the machine drift.
+	before := timeBurst(t, previous, false)
+
+	check := func(name string, took, limit time.Duration) {
+		t.Logf("%s takes %v, and %v within the previous release", name, took, before)
+		if took > limit {
+			natstest.Latef(t, "%s takes %v, want at most %v", name, took, limit)
+		}
+	}
+	check("a broadcast", timeBurst(t, current, false), 2*before+time.Second)
+	check("an announcement", timeBurst(t, current, true), 4*before+2*time.Second) // It causes several snapshots.
+}
+
+// timeBurst returns how long 20 MB of entries take to reach a node of the previous release, beside a third member.
+func timeBurst(t *testing.T, from *version, isThirdHung bool) time.Duration {
+	url := startServer(t, must(t, previous.program))
+	join := func(id string, v *version) *process {
+		p := start(t, must(t, v.program), spec{ID: id, URL: url, API: previous.api})
+		p.await(t, "joined")
+		return p
+	}
+
+	third := join("third", previous)
+	defer third.kill()
+	reader := join("reader", previous)
+	defer reader.kill()
+	owner := join("owner", from)
+	defer owner.kill()
+
+	owner.run(t, "log-in", "ann")
+	reader.run(t, "present", "ann=owner")
+	if isThirdHung {
+		if err := natstest.Pause(third.cmd.Process); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	began := time.Now()
+	owner.run(t, "log-in-many", "20000")
+	reader.run(t, "many-present", "20000")
+	return time.Since(began)
 }
 
 // The older node has no directory, so the others must not wait for its entries.

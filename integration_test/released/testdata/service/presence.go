@@ -5,12 +5,13 @@ package main
 import (
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/catga/catga-go/presence"
 )
 
-// This file uses a presence directory. The value of an entry is the ID of its node.
+// This file uses a presence directory. The value of a user's entry is the ID of its node.
 
 func init() {
 	features[9] = append(features[9], addPresence)
@@ -27,6 +28,16 @@ func addPresence(_ context.Context, s *service) error {
 	s.on("log-out", func(_ context.Context, user string) error {
 		removers[user]()
 		return nil
+	})
+	s.on("log-in-many", func(_ context.Context, count string) error {
+		n, err := strconv.Atoi(count)
+		for i := 0; i < n && err == nil; i++ {
+			_, err = users.Add("device."+strconv.Itoa(i), strings.Repeat("x", 1000))
+		}
+		return err
+	})
+	s.on("many-present", func(ctx context.Context, count string) error {
+		return poll(ctx, count+" entries", func() (bool, error) { return strconv.Itoa(len(users.List("device."))) == count, nil })
 	})
 	s.on("present", func(ctx context.Context, want string) error {
 		if err := users.Wait(ctx); err != nil {
