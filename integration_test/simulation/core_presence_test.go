@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
@@ -16,6 +17,11 @@ var presenceRules = []rule{
 		"presence-differs", "guarantees.md#presence",
 		"After faults have healed, all copies of a directory and their watchers equal the live nodes' own entries.",
 		(*checker).checkPresence,
+	},
+	{
+		"presence-stays-marked", "presence.md#failures",
+		"After faults have healed, no copy marks the entries of a member that is online and ready.",
+		(*checker).checkPresenceMarks,
 	},
 }
 
@@ -31,6 +37,7 @@ type visitors struct {
 type presenceCopy struct {
 	node                 string
 	own, listed, watched []string
+	marked               []string // the unready entries of members that are ready in the view
 }
 
 func describeEntry(node, key string, value int) string { return fmt.Sprint(key, "@", node, "=", value) }
@@ -56,6 +63,9 @@ func (w *world) changePresence(p *process) {
 	}
 
 	v.changes++
+	if v.changes%10 == 0 {
+		v.churnEntries()
+	}
 	if v.changes%3 == 0 {
 		entry := slices.Min(slices.Collect(maps.Keys(v.own)))
 		v.own[entry]()
@@ -69,6 +79,19 @@ func (w *world) changePresence(p *process) {
 		panic(err)
 	}
 	v.own[describeEntry(p.node.ID(), key, v.changes)] = remove
+}
+
+// churnEntries exceeds the window of the broadcasts. If a member is slow or hangs, the others then have to fetch the next
+// change from the backlog.
+func (v *visitors) churnEntries() {
+	key := "user." + strings.Repeat("x", 995)
+	for range 130 {
+		remove, err := v.Add(key, 0)
+		if err != nil {
+			panic(err)
+		}
+		remove()
+	}
 }
 
 func (w *world) watchPresence(ctx context.Context, v *visitors) {
@@ -98,6 +121,11 @@ func (w *world) recordPresence() {
 		c := presenceCopy{node: p.id, own: slices.Sorted(maps.Keys(p.visitors.own)), watched: slices.Sorted(maps.Values(p.visitors.watched))}
 		for _, e := range p.visitors.List("") {
 			c.listed = append(c.listed, describeEntry(e.Node, e.Key, e.Value))
+
+			owner, _ := p.node.View().Member(e.Node)
+			if e.Unready && owner.State == cluster.Online && !owner.Unready {
+				c.marked = append(c.marked, e.ID)
+			}
 		}
 		slices.Sort(c.listed)
 		w.presenceCopies = append(w.presenceCopies, c)
@@ -114,6 +142,14 @@ func (k *checker) checkPresence() {
 	for _, c := range k.presenceCopies {
 		if k.finds(!slices.Equal(c.listed, want) || !slices.Equal(c.watched, want)) {
 			k.fail("at rest, the entries are %q, but %s lists %q and has watched %q", want, c.node, c.listed, c.watched)
+		}
+	}
+}
+
+func (k *checker) checkPresenceMarks() {
+	for _, c := range k.presenceCopies {
+		if k.finds(len(c.marked) > 0) {
+			k.fail("at rest, %s marks the entries %q of ready members as unready", c.node, c.marked)
 		}
 	}
 }

@@ -69,6 +69,16 @@ var ownerBugs = []bug{
 		new: "if $on && r.fetches > 0 { return false }",
 	},
 	{
+		name: "presence-backlog-skipped", feature: "presence", features: "only,send,any,nodes,faults,storm,slow-link,freeze,hold,sessions",
+		under: "presence", function: "replica.applyBacklog",
+		new: "if $on { r.seq = p.Seq; return }",
+	},
+	{
+		name: "presence-mark-stays", feature: "presence", features: "only,send,any,nodes,faults,storm,cut,sessions",
+		under: "presence", function: "peer.updateUnready",
+		new: "if $on && p.isUnready { return }",
+	},
+	{
 		name: "dead-holder-listed", feature: "locks", features: "only,send,any,nodes,faults,storm,kill,sessions",
 		under: "kvregistry", function: "Registry.listHolders",
 		old: "r.View().hasEnded(h)", new: "$0 && !$on",

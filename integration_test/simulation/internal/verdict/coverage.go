@@ -71,6 +71,8 @@ func ListProofs() []Proof {
 		{"`ErrLocked` means", "holder-invented", "dead-holder-listed"},
 		{"all copies of a directory", "presence-differs", "presence-outlives-node"},
 		{"all copies of a directory", "presence-differs", "presence-gap-ignored"},
+		{"all copies of a directory", "presence-differs", "presence-backlog-skipped"},
+		{"all copies of a directory", "presence-stays-marked", "presence-mark-stays"},
 		{"each task runs on the owner of its key", "task-misplaced", "removed-task-runs"},
 		{"each task runs on the owner of its key", "task-stays-stopped", "task-not-adopted"},
 		{"a task is canceled only if", "task-disturbed", "set-restarts-tasks"},
