@@ -10,8 +10,6 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
-// This file has no clock and does no I/O.
-
 // minCompaction is the number of records that a feed accepts between two compactions, at least.
 const minCompaction = 64
 

@@ -6,8 +6,6 @@ import (
 	"time"
 )
 
-// This file has no clock and does no I/O.
-
 // Presence shares a connection with the probes and renewals of the node's lease, which wait behind its messages. The types
 // in this file keep that queue short.
 const (
