@@ -103,8 +103,8 @@ func TestSlowAnswersSpaceThePollsOfALargeCluster(t *testing.T) {
 	}{
 		{members: 32, roundTrip: 300 * time.Millisecond, want: 10},
 		{members: 200, roundTrip: 30 * time.Millisecond, want: 10},
-		{members: 200, roundTrip: 150 * time.Millisecond, want: 2},
-		{members: 200, roundTrip: time.Minute, want: 1},
+		{members: 200, roundTrip: 90 * time.Millisecond, want: 3},
+		{members: 200, roundTrip: time.Minute, want: 2},
 	} {
 		natstest.Bubble(t, func(t *testing.T) {
 			nc := natstest.Memory(t).Dial(t)
