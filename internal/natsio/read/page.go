@@ -13,6 +13,10 @@ import (
 // leaderPageSize limits a page that has to be read from the leader, one message at a time.
 const leaderPageSize = 64
 
+// shortRead is how many requests All sends to the leader before a sample of the replicas is worth its cost. After a stall,
+// followers lag and all nodes poll, so their samples would outnumber all other requests.
+const shortRead = 3
+
 // Page returns the next messages of a NextBySubj query, up to q.Batch. It returns none only if it is confirmed that there
 // are none. A page may end early, so its length says nothing about what follows.
 func Page(ctx context.Context, nc *nats.Conn, stream string, q Query) ([]Message, error) {
@@ -102,7 +106,11 @@ func (r reader) lastFromLeader(ctx context.Context, q Query) (page []Message, er
 // from the leader. An error ends the sequence.
 func All(ctx context.Context, nc *nats.Conn, stream string, q Query) iter.Seq2[Message, error] {
 	return func(yield func(Message, error) bool) {
-		for q, paged := q, q.Batch > 0; ; {
+		for q, paged, requests := q, q.Batch > 0, 0; ; requests++ {
+			if paged && requests < shortRead && q.StartTime == nil && readerOf(nc, stream).needsSample() {
+				paged = false
+			}
+
 			var page []Message
 			var err error
 			if paged {

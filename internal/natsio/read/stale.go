@@ -45,6 +45,13 @@ func (r reader) askCurrentReplicas(ctx context.Context, queries ...Query) ([][]M
 	return r.askUsableReplicas(ctx, queries...)
 }
 
+// needsSample reports whether askCurrentReplicas would first have to sample the replicas.
+func (r reader) needsSample() bool {
+	known := r.facts()
+	now := time.Now()
+	return now.Before(known.laggingUntil) && !now.Before(known.sampledUntil)
+}
+
 func (r reader) hasStaleReplica(ctx context.Context) bool {
 	stale, _ := r.samples.Do(ctx, struct{}{}, func() (bool, error) { // It fails only if ctx is done.
 		known := r.facts()
