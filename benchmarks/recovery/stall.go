@@ -3,6 +3,8 @@ package recovery
 import (
 	"context"
 	"errors"
+	"fmt"
+	"os"
 	"sync"
 	"time"
 
@@ -36,6 +38,9 @@ func (c scenario) measureStalls(ctx context.Context, rounds int) (all []round, _
 	for range rounds {
 		r, err := c.measureRound(ctx, s)
 		all = append(all, r)
+		if err == nil { // A row takes many minutes.
+			fmt.Fprintf(os.Stderr, "%s: a round has ended %.1f s after its stall (%.2f cores when calm)\n", c.name, r.recovery.Seconds(), r.calm.cores)
+		}
 		if err != nil || r.recovery >= recoveryLimit {
 			return all, err
 		}
