@@ -44,7 +44,7 @@ func TestVersionsSharePresence(t *testing.T) {
 // A hung member makes the current version announce a burst instead of broadcasting it. The previous release must get the
 // entries promptly in both cases, and all nodes have its permissions.
 func TestPreviousReleaseSeesABurstPromptly(t *testing.T) {
-	natstest.Scenario(t)
+	natstest.Slow(t)
 	must(t, current.program) // A build between the measurements would let the load of the machine drift.
 	before := timeBurst(t, previous, false)
 
