@@ -202,6 +202,7 @@ func TestDormantMailboxLosesAndRepeatsNothing(t *testing.T) {
 		f.pass(100 * time.Millisecond)
 		tidy.kill()
 		overtaken.kill()
+		f.pass(time.Millisecond) // Mail that NATS delivers before it has noticed the kill would keep the consumer.
 		f.send(cluster.To("tidy"), "before")
 		f.send(cluster.All(), "broadcast")
 
