@@ -119,16 +119,27 @@ func TestOnlyAnExitReleasesALifeline(t *testing.T) {
 				t.Error("an open lifeline counts as released")
 			}
 			released.Release()
-			if reasons := awaitEnd(t, nc, released.ID); !IsReleased(t.Context(), nc, released.ID) {
-				t.Errorf("a released lifeline has ended with %q", reasons)
-			}
+			awaitRelease(t, nc, released.ID)
 
-			killed := killHolder(t, url, certificate)
-			if reason := awaitEnd(t, nc, killed); !IsReleased(t.Context(), nc, killed) {
-				t.Errorf("the lifeline of a killed process has ended with %q", reason)
-			}
+			awaitRelease(t, nc, killHolder(t, url, certificate))
 		})
 	}
+}
+
+// awaitRelease allows for the two cases in which IsReleased rightly confirms nothing: a late reply, and a write that the
+// server had not finished at the close.
+func awaitRelease(t *testing.T, nc *nats.Conn, id ID) {
+	t.Helper()
+	if got, want := awaitEnd(t, nc, id), [2]string{endOfStream, readError}; got != want {
+		t.Fatalf("the lifeline has ended with %q, want %q", got, want)
+	}
+
+	natstest.Eventually(t, "the lifeline counts as released", func() bool {
+		if describeClient(t.Context(), nc, id.Server, id.Primary).hasUnsentData {
+			natstest.SetupFailedf(t, "the lifeline has ended during a write of the server")
+		}
+		return IsReleased(t.Context(), nc, id)
+	})
 }
 
 func killHolder(t *testing.T, url, certificate string) (id ID) {
