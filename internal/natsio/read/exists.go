@@ -189,7 +189,7 @@ func (r reader) explainSilence(ctx context.Context, request, explain func(contex
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	reasons := make(chan error, 1)
-	patience := natsio.PacerOf(r.nc).ExtendPatience(lookupDelay)
+	patience := natsio.PacerOf(r.nc).ExtendPatience(ctx, lookupDelay)
 	late := time.AfterFunc(max(patience, time.Until(r.facts().slowUntil)), func() {
 		defer close(reasons)
 		if access.WasDenied(r.nc, r.infoSubject()) {

@@ -99,19 +99,24 @@ func TestSlowAnswersSpaceThePollsOfALargeCluster(t *testing.T) {
 	for _, c := range []struct {
 		members   int
 		roundTrip time.Duration
+		isUrgent  bool
 		want      int
 	}{
 		{members: 32, roundTrip: 300 * time.Millisecond, want: 10},
 		{members: 200, roundTrip: 30 * time.Millisecond, want: 10},
 		{members: 200, roundTrip: 90 * time.Millisecond, want: 3},
 		{members: 200, roundTrip: time.Minute, want: 2},
+		{members: 200, roundTrip: time.Minute, isUrgent: true, want: 10},
 	} {
 		natstest.Bubble(t, func(t *testing.T) {
 			nc := natstest.Memory(t).Dial(t)
 			polls, err := nc.SubscribeSync("info")
 			must(t, err)
-			ctx, cancel := context.WithCancel(Urgently(t.Context()))
+			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
+			if c.isUrgent {
+				ctx = Urgently(ctx)
+			}
 
 			d := LossDetectorOf(nc)
 			d.Pacer().SetMembers(t, c.members)
@@ -121,7 +126,7 @@ func TestSlowAnswersSpaceThePollsOfALargeCluster(t *testing.T) {
 
 			time.Sleep(natsio.RequestTimeout + time.Millisecond) // The time is fake.
 			if got, _, _ := polls.Pending(); got != c.want {
-				t.Errorf("%d members, and answers after %v: %d polls, want %d", c.members, c.roundTrip, got, c.want)
+				t.Errorf("%+v: got %d polls, want %d", c, got, c.want)
 			}
 		})
 	}
