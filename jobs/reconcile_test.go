@@ -145,6 +145,28 @@ func TestReconcilerLeavesQueuedJobsAlone(t *testing.T) {
 	})
 }
 
+// The reconciler repeats the first message of each waiting job, and the work queue forgets in a restart what it has passed on.
+func TestRestartOfNATSDoublesNoJobInALane(t *testing.T) {
+	natstest.Heavy(t)
+	natstest.Bubble(t, func(t *testing.T) {
+		c := clustertest.NewOnDisk(t)
+		n := c.Node("n", func(n *cluster.Node) {
+			jobs.Handle(n, func(context.Context, *cluster.Msg[encode]) (int, error) { return 0, nil }, cluster.RateLimit(1, day))
+		})
+		start(t, n, "first", encode{})
+		time.Sleep(time.Second)
+		start(t, n, "throttled", encode{})
+		time.Sleep(time.Second)
+
+		c.RestartServer()
+		time.Sleep(time.Minute)
+
+		if count, err := n.Queued().Count(t.Context(), cluster.QueuedFilter{ID: "throttled"}); count != 1 {
+			t.Errorf("the waiting job has %d messages, want 1 (%v)", count, err)
+		}
+	})
+}
+
 // The start gives up before NATS has confirmed its record, so it cannot know the outcome.
 func TestStartWithAnUnknownOutcomeRuns(t *testing.T) {
 	natstest.Heavy(t)

@@ -5,7 +5,6 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // laneMoveSlots is how many messages a node moves to lanes concurrently. It is independent of the handler's concurrency.
@@ -15,7 +14,7 @@ const laneMoveSlots = 64
 // puller slot, so that the others wait in WORK.
 func (q *Queue) moveToLane(m *message) ackVerdict {
 	for {
-		err := q.Move(q.ctx, m.Entry, msgstore.Lane)
+		err := q.MoveToLane(q.ctx, m.Entry)
 		switch {
 		case err == nil, errors.Is(err, outcome.ErrDuplicate):
 			return ack
