@@ -9,24 +9,27 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-func TestHedgesAvoidAWildcard(t *testing.T) {
+func TestHedgesOfALargeClusterAvoidAWildcard(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		nc := natstest.Memory(t).Dial(t)
 		isWildcard := func(s *nats.Subscription) bool { return strings.HasSuffix(s.Subject, "*") }
 
 		for _, c := range []struct {
-			hedges            int
+			members, hedges   int
 			isPaced           bool
 			wantWildcard      bool
 			wantSubscriptions int
 		}{
-			{hedges: 1, wantSubscriptions: 2},
-			{hedges: 4, wantWildcard: true, wantSubscriptions: 3},
-			{hedges: 3, isPaced: true, wantSubscriptions: 4},
+			{members: 32, hedges: 4, wantWildcard: true, wantSubscriptions: 2},
+			{members: 200, hedges: 1, wantSubscriptions: 2},
+			{members: 200, hedges: 4, wantWildcard: true, wantSubscriptions: 3},
+			{members: 200, hedges: 3, isPaced: true, wantSubscriptions: 4},
 		} {
+			natsio.PacerOf(nc).SetMembers(t, c.members)
 			x := newExchange(readerOf(nc, "S"), []Query{{Seq: 1}})
 			x.isPaced = c.isPaced
 			for range 1 + c.hedges {

@@ -1,6 +1,10 @@
 package read
 
-import "github.com/nats-io/nats.go"
+import (
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natsio"
+)
 
 // This file has the subscriptions that receive the replies to direct gets.
 
@@ -24,10 +28,14 @@ func (x *exchange) subscribeFirst(reply string) error {
 const lateToken = "late."
 
 // sharesLateInbox reports whether a further attempt uses a wildcard, which saves subscriptions. When a wildcard ends, however,
-// the server scans all unanswered API requests, of which the outage of a large cluster leaves tens of thousands.
+// the server scans all unanswered API requests, of which the outage of a large cluster leaves many.
 func (x *exchange) sharesLateInbox() bool {
+	if len(x.requests) > 1 || !natsio.PacerOf(x.nc).IsLarge() {
+		return true
+	}
+
 	isFirstHedge := len(x.attempts) == 1
-	return len(x.requests) > 1 || !isFirstHedge && !x.isPaced
+	return !isFirstHedge && !x.isPaced
 }
 
 func (x *exchange) subscribeSharedInbox(string) error {
