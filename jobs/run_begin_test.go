@@ -40,6 +40,39 @@ func TestPauseStopsAJobThatHasNotReadItsRecord(t *testing.T) {
 	})
 }
 
+// The pause catches the job while it is reading its record, so its message moves to the delayed ones.
+func TestDropAllFindsAJobThatThePauseHasPostponed(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		c := clustertest.New(t)
+		delivered := make(chan struct{}, 100)
+		slowToReturn := func(next cluster.Handler) cluster.Handler {
+			return func(ctx context.Context, m *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
+				delivered <- struct{}{}
+				defer time.Sleep(400 * time.Millisecond) // This stands for a slow write of the postponed message.
+				return next(ctx, m)
+			}
+		}
+		var log runLog
+		n := c.Join(cluster.Config{Node: "n", Middleware: []func(cluster.Handler) cluster.Handler{slowToReturn}}, log.register)
+		kind := reindex{}.Kind()
+		c.SetLatency(time.Millisecond)
+		wantError(t, jobs.Start(t.Context(), n, "j", cluster.Any(), reindex{}), nil)
+		<-delivered
+		wantError(t, n.Pause(kind), nil) // This takes effect before the record has arrived.
+
+		wantError(t, n.PauseKind(t.Context(), kind), nil)
+		dropped, err := n.Queued().DropAll(t.Context(), cluster.QueuedFilter{Kind: kind})
+		wantError(t, err, nil)
+
+		wantError(t, n.Resume(kind), nil)
+		wantError(t, n.ResumeKind(t.Context(), kind), nil)
+		time.Sleep(5 * time.Second) // The handler would start.
+		if runs := log.list(); dropped != 1 || len(runs) > 0 {
+			t.Errorf("DropAll() = %d, and the job has run %d times; want 1 and 0", dropped, len(runs))
+		}
+	})
+}
+
 // A worker on a slow link records that the sleep is over, and the pause begins during that write.
 func TestPauseStopsAJobThatIsWakingUp(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
