@@ -13,8 +13,8 @@ import (
 // These are the tested size of a cluster, and what three servers need together for a hundred idle nodes with handlers.
 const (
 	TestedNodes          = 150
-	CoresPerHundredNodes = 0.55
-	MiBPerHundredNodes   = 550
+	CoresPerHundredNodes = 0.5
+	MiBPerHundredNodes   = 700
 )
 
 // DefaultConsumerLimit is the default_max_consumers of nats-server, which applies unless a stream or its account has a limit.
