@@ -2,7 +2,9 @@ package natsconn
 
 import (
 	"cmp"
+	"errors"
 	"log/slog"
+	"net"
 
 	"github.com/nats-io/nats.go"
 )
@@ -36,6 +38,11 @@ func LogTo(log *slog.Logger) nats.Option {
 			log.Info("the connection to NATS is back", "server", nc.ConnectedServerName())
 		}
 		o.AsyncErrorCB = func(_ *nats.Conn, sub *nats.Subscription, err error) {
+			// A write can notice that the server has closed the connection before a read does.
+			if _, isNetworkError := errors.AsType[*net.OpError](err); isNetworkError && isAnnounced {
+				return
+			}
+
 			if err.Error() == last {
 				return
 			}

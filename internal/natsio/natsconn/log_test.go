@@ -2,7 +2,9 @@ package natsconn
 
 import (
 	"log/slog"
+	"net"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -48,6 +50,38 @@ func TestAnnouncedShutdownIsNoWarning(t *testing.T) {
 	s.LameDuckShutdown()
 	if got := <-lines; !strings.Contains(got, `level=INFO msg="the NATS server is shutting down`) {
 		t.Error("the log says", got)
+	}
+}
+
+func TestFailedWriteIsAWarningUnlessTheShutdownIsAnnounced(t *testing.T) {
+	brokenPipe := &net.OpError{Op: "write", Net: "tcp", Err: syscall.EPIPE}
+	for _, test := range []struct {
+		name        string
+		isAnnounced bool
+		err         error
+		wantWarning bool
+	}{
+		{"announced", true, brokenPipe, false},
+		{"unannounced", false, brokenPipe, true},
+		{"another error", true, nats.ErrSlowConsumer, true},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			var log strings.Builder
+			var options nats.Options
+			if err := LogTo(slog.New(slog.NewTextHandler(&log, nil)))(&options); err != nil {
+				t.Fatal(err)
+			}
+
+			// nats.go makes these calls if it writes to a closed socket before it reads from it.
+			if test.isAnnounced {
+				options.LameDuckModeHandler(nil)
+			}
+			options.AsyncErrorCB(nil, nil, test.err)
+
+			if strings.Contains(log.String(), "level=WARN") != test.wantWarning {
+				t.Errorf("the log says %q", log.String())
+			}
+		})
 	}
 }
 
