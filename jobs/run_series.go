@@ -7,25 +7,13 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/link/joblink"
-	"github.com/catga/catga-go/internal/wire"
 )
 
 // This file is the handler's side of a series. See start_series.go for the invariants.
-
-// seriesModeOf returns the mode of a message that is a run of a series, and otherwise "". The header alone proves
-// nothing, because a handler may copy its headers to other messages.
-func seriesModeOf(id string, header nats.Header) seriesMode {
-	if mode := header.Get(wire.HeaderJobSeries); mode != "" && jobrecord.SeriesIDOf(id) != "" {
-		return seriesMode(mode)
-	}
-	return ""
-}
 
 // takeTurn makes the run the current one of its series, and returns the body that replaces its own, if any. It suspends
 // the run while its predecessor has not stopped, and cancels it if it is not in the pointer and another run covers it.

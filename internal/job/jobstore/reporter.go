@@ -31,6 +31,15 @@ func (s *Store) Reporter() Reporter { return Reporter{s} }
 // Now returns the time by the clock of the records.
 func (r Reporter) Now() time.Time { return r.store.Now() }
 
+// SeriesModeOf returns the mode of a message that is a run of a series, and otherwise "". The header alone proves
+// nothing, because a handler may copy its headers to other messages.
+func SeriesModeOf(id string, h nats.Header) string {
+	if mode := h.Get(wire.HeaderJobSeries); mode != "" && jobrecord.SeriesIDOf(id) != "" {
+		return mode
+	}
+	return ""
+}
+
 // DropReport says what the drop of a message means for its job.
 type DropReport struct {
 	Canceled bool  // The drop has canceled the job.
@@ -42,7 +51,15 @@ type DropReport struct {
 // own, because the reply to that write can be lost.
 func (r Reporter) ReportDrop(ctx context.Context, id, kind string, h nats.Header, began time.Time) (DropReport, error) {
 	incarnation := h.Get(wire.HeaderJob)
-	c, err := r.store.updateIfJob(ctx, id, jobrecord.Cancel{Kind: kind, Incarnation: incarnation})
+	cancel := jobrecord.Cancel{Kind: kind, Incarnation: incarnation}
+	c, err := r.store.updateIfAllowed(ctx, id, func(j *jobrecord.Record) jobrecord.Event {
+		// The message of a run precedes its record. Its Start accepts a record that is canceled already.
+		if j.State == "" && !j.Tombstone && SeriesModeOf(id, h) != "" {
+			return jobrecord.Sequence{jobrecord.Start{ID: id, Kind: kind, Incarnation: incarnation}, cancel}
+		}
+		return ifOpenJob(j, cancel)
+	})
+
 	j, now := &c.After, r.Now()
 	report := DropReport{
 		Canceled: c.Stored(),
@@ -113,16 +130,24 @@ func (s *Store) updateBriefly(ctx context.Context, id string, e jobrecord.Event)
 }
 
 func (s *Store) updateIfJob(ctx context.Context, id string, e jobrecord.Event) (Change, error) {
+	return s.updateIfAllowed(ctx, id, func(r *jobrecord.Record) jobrecord.Event { return ifOpenJob(r, e) })
+}
+
+// ifOpenJob returns e for a job that is not final, and otherwise an event that changes nothing.
+func ifOpenJob(r *jobrecord.Record, e jobrecord.Event) jobrecord.Event {
+	if !r.IsJob() || r.IsFinal() {
+		return jobrecord.Sequence{}
+	}
+	return e
+}
+
+// updateIfAllowed is UpdateFunc for a caller that may have no access to jobs.
+func (s *Store) updateIfAllowed(ctx context.Context, id string, event func(*jobrecord.Record) jobrecord.Event) (Change, error) {
 	if id == "" || !access.Allows(ctx, s.cfg.NC, "$JS.API.STREAM.MSG.GET."+s.stream, s.cfg.Cluster.KeySubject(wire.Jobs, "*")) {
 		return Change{}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, messageTimeout)
 	defer cancel()
-	c, err := s.UpdateFunc(ctx, id, func(r *jobrecord.Record) jobrecord.Event {
-		if !r.IsJob() || r.IsFinal() {
-			return jobrecord.Sequence{}
-		}
-		return e
-	})
+	c, err := s.UpdateFunc(ctx, id, event)
 	return c, outcome.Ignore(err, natsio.ErrMissing, natsio.ErrDenied, jobrecord.ErrNotFound, jobrecord.ErrEnded, jobrecord.ErrLeftover)
 }
