@@ -21,7 +21,8 @@ const (
 // restart is a member that is leaving, or that has left or joined within restartGrace.
 type restart struct {
 	cluster.Member
-	at time.Time
+	at  time.Time
+	age time.Duration
 }
 
 func hasLeft(m cluster.Member) bool {
@@ -40,7 +41,9 @@ func listRestarts(s *State) (all []restart) {
 		case m.State == cluster.Online && m.Previous == nil && m.Started.After(formed):
 			r.at = m.Started
 		}
-		if s.Time.Sub(r.at) < restartGrace {
+
+		r.age = s.Time.Sub(r.at)
+		if r.age < restartGrace {
 			all = append(all, r)
 		}
 	}
@@ -83,12 +86,12 @@ func isServerStopping(r restart, f Finding) bool {
 func isServerCatchingUp(r restart, _ Finding) bool { return r.State != cluster.Leaving }
 
 // isServerStarting is isServerCatchingUp for a silent server. A server that restarts falls silent after its node has left, and
-// before its next node joins.
+// before its next node joins. Only a name ties a node to a server, so any other node gives the server just the time to be heard.
 func isServerStarting(r restart, f Finding) bool {
 	wasSilentBefore := r.at.Sub(f.Since) > replicas.HeardWithin
 	switch r.State {
 	case cluster.Online:
-		return wasSilentBefore
+		return wasSilentBefore && (r.ID == f.Server || r.age <= replicas.SilentAfter)
 	case cluster.Offline:
 		return !wasSilentBefore || r.ID == f.Server
 	}

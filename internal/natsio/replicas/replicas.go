@@ -18,8 +18,8 @@ const (
 	HeardWithin = 2 * time.Second
 	// frozenAfter is the default election timeout. A running server that is silent for longer ignores its leader.
 	frozenAfter = 4 * time.Second
-	// silentAfter outlasts an election, so that an operator is not alarmed by one.
-	silentAfter = 10 * time.Second
+	// SilentAfter outlasts an election, so that an operator is not alarmed by one.
+	SilentAfter = 10 * time.Second
 )
 
 // maxLag is how many writes a healthy follower may lack. Under load, the slowest one always lacks a few.
@@ -184,7 +184,7 @@ func (f Follower) IsFrozen() bool {
 // answered by other means.
 func (f Follower) IsLost(isRunning bool) bool {
 	hasStopped := f.Offline && !isRunning
-	return hasStopped || f.Silence > silentAfter
+	return hasStopped || f.Silence > SilentAfter
 }
 
 // IsUnreachable is like IsLost for a server that has ignored a ping which others have answered. A server answers pings during
