@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/lifeline"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/jobs"
 )
 
@@ -274,8 +276,15 @@ func TestGeneratedPermissionsAllowAProofOfExit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	line.Release()
+
+	// A close proves nothing while the server is still replying to the login.
 	monitor := dial()
+	natstest.Eventually(t, "the lifeline is idle", func() bool {
+		reply, err := monitor.Request(wire.ConnectionsSubject, fmt.Appendf(nil, `{"cid":%d}`, line.ID.Primary), time.Second)
+		return err == nil && strings.Contains(string(reply.Data), `"pending_bytes":0`)
+	})
+
+	line.Release()
 	natstest.Eventually(t, "the exit is proven", func() bool { return lifeline.IsReleased(t.Context(), monitor, line.ID) })
 }
 

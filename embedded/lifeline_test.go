@@ -2,7 +2,10 @@ package embedded
 
 import (
 	"crypto/tls"
+	"slices"
 	"testing"
+
+	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/catga/catga-go/internal/natsio/lifeline"
 	"github.com/catga/catga-go/internal/natstest"
@@ -35,6 +38,8 @@ func TestCopiesKeepLifelinesToTheirPeers(t *testing.T) {
 			if line.ID.Server == own.ConnectedServerId() || lifeline.IsReleased(t.Context(), monitor, line.ID) {
 				t.Errorf("the lifeline %v leads to its own server, or counts as released", line.ID)
 			}
+
+			awaitIdleLifeline(t, servers, line.ID)
 			line.Release()
 			natstest.Eventually(t, "a peer proves the exit", func() bool { return lifeline.IsReleased(t.Context(), monitor, line.ID) })
 			if lifeline.Host(own) != "" {
@@ -42,6 +47,17 @@ func TestCopiesKeepLifelinesToTheirPeers(t *testing.T) {
 			}
 		})
 	}
+}
+
+// awaitIdleLifeline waits until the server has finished its reply to the login. A close during a write proves nothing.
+func awaitIdleLifeline(t *testing.T, servers []*Server, id lifeline.ID) {
+	t.Helper()
+	i := slices.IndexFunc(servers, func(s *Server) bool { return s.inst.NATS.ID() == id.Server })
+
+	natstest.Eventually(t, "the lifeline is idle", func() bool {
+		listed := must(servers[i].inst.NATS.Connz(&server.ConnzOptions{CID: id.Primary})).Conns
+		return len(listed) == 1 && listed[0].Pending == 0
+	})
 }
 
 func TestStandaloneServerProvesTheExitOfItsPredecessor(t *testing.T) {
