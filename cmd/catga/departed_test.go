@@ -14,6 +14,10 @@ import (
 
 func TestDoctorCountsTheRaftGroupsOfDepartedNodes(t *testing.T) {
 	natstest.Slow(t)
+	natstest.InOwnProcess(t, func() { testDoctorWithDepartedNodes(t) }) // The advice needs the short election timeout.
+}
+
+func testDoctorWithDepartedNodes(t *testing.T) {
 	configs := configureServers(t, 3)
 	for i := range configs {
 		configs[i].SyncEvery = time.Minute

@@ -2,7 +2,6 @@ package timers_test
 
 import (
 	"errors"
-	"os"
 	"sync"
 	"testing"
 	"time"
@@ -19,18 +18,9 @@ func TestMain(m *testing.M) { natstest.Main(m) }
 // inOwnProcess runs the test in a new process, because the timers and the first start of a server are process-wide.
 func inOwnProcess(t *testing.T, test func()) {
 	t.Helper()
-	const variable = "CATGA_TEST_OWN_PROCESS"
-	if os.Getenv(variable) != "" {
-		test()
-		return
-	}
 	natstest.Scenario(t)
 	t.Parallel()
-	cmd := natstest.Command(t.Context(), "-test.run=^"+t.Name()+"$")
-	cmd.Env = append(cmd.Env, variable+"=1")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	natstest.InOwnProcess(t, test)
 }
 
 func readTimers() (values [3]time.Duration) {
