@@ -31,7 +31,7 @@ func (d *Directory[T]) serveQuery(ctx context.Context, m *nats.Msg, q directorie
 // searchJournal stops at the ID until, so that it finishes under constant changes.
 func (d *Directory[T]) searchJournal(q directories.Query, until uint64) directories.Result {
 	selection := directories.NewSelection(q)
-	chunk := make([]change, queryChunk)
+	chunk := make([]journalEntry, queryChunk)
 
 	for after := uint64(0); after < until; {
 		d.mu.RLock()
@@ -41,11 +41,11 @@ func (d *Directory[T]) searchJournal(q directories.Query, until uint64) director
 			break
 		}
 
-		for _, c := range chunk[:count] {
-			if !c.isRemoval() {
-				selection.Add(directories.Entry{ID: c.ID, Key: c.Key, Stamp: c.Stamp, Value: c.Value})
+		for _, e := range chunk[:count] {
+			if e.outlives(newest) {
+				selection.Add(directories.Entry{ID: e.ID, Key: e.Key, Stamp: e.Stamp, Value: e.Value})
 			}
-			after = c.ID
+			after = e.ID
 		}
 	}
 	return selection.Finish(d.messageLimit())
