@@ -60,9 +60,9 @@ func (f *fleet) pass(d time.Duration) {
 	time.Sleep(d) // The time is fake.
 }
 
-func (f *fleet) newPod(id string) *pod {
+func (f *fleet) newPod(id string, opts ...nats.Option) *pod {
 	p := &pod{link: f.server.NewLink(id)}
-	nc, err := cluster.Dial(f.Context(), "", nats.InProcessServer(p.link))
+	nc, err := cluster.Dial(f.Context(), "", append(opts, nats.InProcessServer(p.link))...)
 	f.must(err)
 	p.Node, err = cluster.New(nc, cluster.Config{
 		Cluster: "shop", Node: id, Log: f.log.WarnLogger(), OnMissedBroadcasts: func() { p.notices.Println("missed") },

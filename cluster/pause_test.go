@@ -7,9 +7,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/policy/offer"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/kvregistry"
 )
@@ -163,5 +165,41 @@ func TestPauseAppliesWithoutItsNotice(t *testing.T) {
 		l.expectDone("")
 		noError(l.T, l.operator.ResumeKind(l.Context(), "chore"))
 		l.expectDone("work")
+	})
+}
+
+func TestPauseOnWaitsForASuspectedNodeThatReconnects(t *testing.T) {
+	runFleet(t, func(f *fleet) {
+		worker := f.newPod("worker", nats.ReconnectWait(3*time.Second))
+		f.must(worker.Join(f.Context()))
+		f.pass(time.Second)
+
+		worker.link.Cut()
+		f.must(f.keeper.Wait(f.Context(), func(v cluster.View) bool {
+			m, _ := v.Member("worker")
+			return offer.Of(m).IsSuspected
+		}))
+		worker.link.Heal()
+
+		f.must(f.keeper.PauseOn(f.Context(), "memo", "worker"))
+		if !worker.Stats()[0].Paused {
+			f.Error("PauseOn has succeeded, but the worker is not paused")
+		}
+	})
+}
+
+func TestPauseOnGivesUpOnAHungNodeBeforeItsLeaseEnds(t *testing.T) {
+	runFleet(t, func(f *fleet) {
+		worker := f.join("worker")
+		f.pass(time.Second)
+		worker.link.Silence()
+
+		err := f.keeper.PauseOn(f.Context(), "memo", "worker")
+		if !errors.Is(err, cluster.ErrUnknown) {
+			f.Errorf("PauseOn() = %v, want an unknown outcome", err)
+		}
+		if m, _ := f.keeper.View().Member("worker"); m.State != cluster.Online {
+			f.Errorf("PauseOn has waited until the worker was %v", m.State)
+		}
 	})
 }
