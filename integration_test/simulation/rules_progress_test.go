@@ -132,6 +132,9 @@ func (k *checker) findNextRun(messageID, handler string, cause stamp) *run {
 	if r.group != "" && k.mayHappen(0, r.begin.at, is(program.Skip, program.Rewind, program.Replay)) {
 		return nil
 	}
+	if k.countCrashesBefore(r) >= maxCrashes && k.mayHappen(cause.at, r.begin.at, is(program.Replay), withKind(handler)) {
+		return nil
+	}
 	return r
 }
 
