@@ -136,6 +136,7 @@ func (d *dispatcher) handleRead(all []read.Message, err error) error {
 		clear(d.done) // sequences are reused if the server loses messages
 		clear(d.storedBy)
 		clear(d.failed)
+		clear(d.snoozes)
 		clear(d.final)
 		clear(d.runs)
 		clear(d.crashes)

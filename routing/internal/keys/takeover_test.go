@@ -381,6 +381,47 @@ func TestPauseWhileDispatchersChange(t *testing.T) {
 	}
 }
 
+func TestTakeoverKeepsOnlyASnoozeThatIsNewerThanTheCheckpoint(t *testing.T) {
+	for name, c := range map[string]struct {
+		sinceCheckpoint time.Duration
+		wantDelay       bool
+	}{
+		"after the checkpoint":          {time.Second, true},
+		"ended by an operator since it": {-time.Second, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			natstest.Bubble(t, func(t *testing.T) {
+				n := newLab(t).join(t, "n", func(context.Context, *handler.Message) error { return nil })
+				time.Sleep(time.Second) // The dispatchers claim their partitions.
+				n.Close()
+				old, revision, err := n.progressOf(t, 3)
+				if err != nil {
+					t.Fatal(err)
+				}
+
+				d := ofKeys(&dispatcher{
+					Keys: n.Keys, partition: 3, term: term{t.Context(), old.Term + 1}, ctx: t.Context(),
+					recoveredState: recoveredState{done: map[uint64]bool{}, runs: map[uint64]*pendingRun{}},
+				})
+				if _, err := d.saveCheckpoint(t.Context(), old, revision); err != nil {
+					t.Fatal(err)
+				}
+				snoozed := runResult{Is: statusFailed, Snoozed: true, Pause: time.Hour.Milliseconds()}
+				n.worker.partitions[3].finished = []finishedRun{{seq: 7, at: time.Now().Add(c.sinceCheckpoint), runResult: snoozed}}
+				time.Sleep(2 * time.Second) // The partition moves.
+
+				if err := d.takeOver(); err != nil {
+					t.Fatal(err)
+				}
+				due := d.latestTries(7, retryState{}).retryAt(d.loadedAt)
+				if isDelayed := time.Until(due) > 59*time.Minute; isDelayed != c.wantDelay {
+					t.Errorf("the message is due at %v, want a delay: %t", due, c.wantDelay)
+				}
+			})
+		})
+	}
+}
+
 func TestReportDoesNotFinishALaterMessageWithTheSameSequence(t *testing.T) {
 	const stored = 1000
 	for name, c := range map[string]struct {
