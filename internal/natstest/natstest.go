@@ -70,7 +70,7 @@ func Memory(t testing.TB) *Mem {
 		DontListen:         true,
 		JetStream:          true,
 		StoreDir:           t.TempDir(),
-		JetStreamMaxMemory: 1 << 30,
+		JetStreamMaxMemory: 4 << 30,
 		JetStreamMaxStore:  1,
 		NoLog:              true,
 		NoSigs:             true,

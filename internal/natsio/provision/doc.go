@@ -4,8 +4,9 @@
 // setting would break a guarantee, the error contains the command that fixes it. Any number of nodes may create the
 // same streams concurrently.
 //
-//   - ensure.go creates missing streams, and replicas.go chooses their replicas.
-//   - plan.go finds out which streams compete for the storage, and size.go divides it among them.
+//   - ensure.go finds the missing streams, create.go creates them, and replicas.go chooses their replicas.
+//   - plan.go divides the storage among all streams of a cluster. claims.go and size.go say what each stream wants,
+//     survey.go reads which ones exist, and measure.go finds out how much storage the servers have.
 //   - limits.go validates the limits that users choose, and update.go changes them on an existing stream.
 //   - grow.go keeps the replicas of a stream at the same size.
 //   - layout.go turns an entry of wire.Layout into a stream configuration, and compare.go checks an existing one.

@@ -22,6 +22,7 @@ const (
 	codeMaxConsumers         jetstream.ErrorCode = 10026
 	codeMaxStreams           jetstream.ErrorCode = 10027
 	codeCreateFailed         jetstream.ErrorCode = 10049
+	codeInvalidConfig        jetstream.ErrorCode = 10052
 	codeSubjectsOverlap      jetstream.ErrorCode = 10065
 	codeReplicasNotSupported jetstream.ErrorCode = 10074
 	codeNoTier               jetstream.ErrorCode = 10120

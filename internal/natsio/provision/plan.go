@@ -1,104 +1,240 @@
 package provision
 
-import (
-	"context"
-	"errors"
-	"fmt"
-	"slices"
+import "slices"
 
-	"github.com/nats-io/nats.go/jetstream"
+// This file decides the sizes of new streams. It has no clock and does no I/O.
+//
+// NATS reserves the whole size limit of a stream, and a cluster creates many of its streams on first use. The plan
+// therefore divides the cluster's budget among all of its streams, whether they exist or not, as if each had its default
+// size. That makes the result independent of the order of first use and of the sizes that the user has chosen. Only if
+// the plan no longer fits into the free storage do the remaining streams share what is left.
 
-	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/wire"
+const (
+	// plannedStores is how many state stores the plan expects.
+	plannedStores = 3
+	// spareShares is how many shares of scarce storage the streams of the layout leave for state stores and for the
+	// user's own streams. Each of those leaves as many again, so there is always space for one more.
+	spareShares = plannedStores + 1
+	// leastFraction is the inverse of the part of its wanted size that a stream must be able to get before the streams of
+	// a higher rank get all of theirs.
+	leastFraction = 8
+	// neighborBytes is the most that a cluster leaves free because other clusters use its account.
+	neighborBytes = 512 << 20
 )
 
-// spareStreams is how many shares of scarce storage stay free for state stores and for the user's own streams.
-const spareStreams = 4
+// rank orders streams by how likely a cluster is to need them.
+type rank int
 
-// planStream returns the size limit and the storage type of the first of the missing streams.
-func (a *provisioner) planStream(
-	ctx context.Context, wanted int64, missing []jetstream.StreamConfig,
-) (int64, jetstream.StorageType, error) {
-	account, err := a.readAccount(ctx)
-	if err != nil {
-		return 0, 0, err
-	}
-	shares := len(missing) + 1
-	if hasStorageLimit(account, a.Replicas) {
-		if shares, err = a.countShares(ctx, missing); err != nil {
-			return 0, 0, err
-		}
-		// A stream that another node has created meanwhile has no share, so its storage must not count as free.
-		if account, err = a.readAccount(ctx); err != nil {
-			return 0, 0, err
-		}
-	}
-	wanted = min(wanted, a.maxBytes)
-	planned, storage := planStorage(wanted, account, a.Replicas, shares)
-	if !a.hasRequestedSize(missing[0]) || a.isShort {
-		return planned, storage, nil
-	}
-	// A size that the user has asked for takes precedence over streams that the cluster may never need.
-	if affordable, _ := planStorage(wanted, account, a.Replicas, len(missing)+1); affordable == wanted {
-		return wanted, storage, nil
-	}
-	a.isShort = true
-	return planned, storage, nil
+const (
+	rankRequired rank = iota // Every cluster has it.
+	rankFeature              // A feature creates it on first use.
+	rankExtra                // A state store, or one of the user's own streams.
+)
+
+// stage says when a stream is created.
+type stage int
+
+const (
+	stageExists stage = iota
+	stageNow
+	stageLater
+)
+
+// claim is the demand of one stream for storage.
+type claim struct {
+	name  string // It is empty for a state store that the plan merely expects.
+	rank  rank
+	stage stage
+
+	want        int64 // The size that it gets if storage is ample.
+	isRequested bool  // The user has asked for want, which yields only if the streams of this call do not fit.
+	chosen      int64 // The size from Config.Streams, which never yields, or 0.
 }
 
-// readAccount returns the limits and the usage of the account, or nil if the user may not read them.
-func (a *provisioner) readAccount(ctx context.Context) (account *jetstream.AccountInfo, err error) {
-	err = a.sendRequest(ctx, "$JS.API.INFO", func(ctx context.Context) error {
-		account, err = a.js.AccountInfo(ctx)
-		return err
-	})
-	switch {
-	case err == nil:
-		countReplicas(&account.Tier, a.existing)
-	case errors.Is(err, natsio.ErrDenied):
-		err = nil
-	}
-	return account, err
+// supply is the storage under one limit.
+type supply struct {
+	free int64
+	// budget is what the cluster divides: what was free before it created its first stream.
+	budget int64
+	// isServer means that the limit is that of the servers, and not that of the account.
+	isServer bool
 }
 
-// hasRequestedSize reports whether the wanted size of a stream comes from the user, and is not a default.
-func (a *provisioner) hasRequestedSize(c jetstream.StreamConfig) bool {
-	if a.MaxBytes > 0 {
-		return true
+// newSupply returns the supply of a cluster whose streams have reserved some storage. recorded is the budget of an earlier
+// plan, or 0. It is more reliable than the sum of free and reserved, which counts a new stream twice until the servers
+// have reported it to their leader.
+func newSupply(free, reserved, recorded int64, hasNeighbors bool) supply {
+	if hasNeighbors {
+		free -= min(free/2, neighborBytes)
 	}
-	_, isOurs := a.Cluster.LookupStream(c.Name)
-	return c.MaxBytes > 0 && !isOurs
+
+	if recorded > 0 {
+		return supply{free: free, budget: max(recorded, free)} // The limit may have been raised since.
+	}
+	return supply{free: free, budget: free + reserved}
 }
 
-// countShares returns among how many streams the free storage must be divided: the missing ones of this call, those of
-// the layout that the cluster will create on first use, and a few spare ones.
-func (a *provisioner) countShares(ctx context.Context, missing []jetstream.StreamConfig) (int, error) {
-	if a.Cluster == "" {
-		return len(missing) + 1, nil
-	}
-	var others []string
-	for l := range wire.Layout() {
-		name := a.Cluster.Stream(l.Stream)
-		_, exists := a.existing[name]
-		if !exists && !slices.ContainsFunc(missing, func(c jetstream.StreamConfig) bool { return c.Name == name }) {
-			others = append(others, name)
+// planSizes returns the sizes of the streams that are created now, by name. claims lists the layout in the order of
+// creation, and then the extra streams. Without a supply, storage is ample.
+func planSizes(claims []claim, supplies ...supply) map[string]int64 {
+	sizes := map[string]int64{}
+	for _, c := range claims {
+		if c.stage == stageNow {
+			sizes[c.name] = c.want
 		}
 	}
-	stores, _ := StateStreams(ctx, a.nc, a.Cluster) // They only make countReplicas more exact.
-	for _, name := range readableStreams(ctx, a.nc, stores) {
-		if _, isKnown := a.existing[name]; !isKnown {
-			_, _ = a.readConfig(ctx, name)
+
+	for _, s := range supplies {
+		fitted := fitFreeStorage(claims, divideBudget(claims, s), s)
+		for i, c := range claims {
+			if c.stage == stageNow {
+				sizes[c.name] = min(sizes[c.name], max(fitted[i], minStreamBytes))
+			}
 		}
 	}
-	shares := len(missing) + spareStreams
-	for _, name := range readableStreams(ctx, a.nc, others) {
-		_, err := a.readConfig(ctx, name)
+
+	for _, c := range claims {
+		if c.stage == stageNow && c.chosen > 0 {
+			sizes[c.name] = c.chosen
+		}
+	}
+	return sizes
+}
+
+// divideBudget returns the planned size of each claim. A stream gets at most an equal share of what the streams before it
+// have left.
+func divideBudget(claims []claim, s supply) []int64 {
+	sizes := make([]int64, len(claims))
+	left := s.budget
+	firstShared := rankRequired
+	if s.isServer {
+		firstShared = findFirstSharedRank(claims, s.budget)
+	}
+
+	shares := int64(spareShares)
+	for i, c := range claims {
 		switch {
-		case errors.Is(err, jetstream.ErrStreamNotFound):
+		case c.rank < firstShared:
+			sizes[i] = c.want
+			left -= c.want
+		case c.rank < rankExtra:
 			shares++
-		case err != nil && !errors.Is(err, natsio.ErrDenied):
-			return 0, fmt.Errorf("read the size of %s: %w", name, err)
 		}
 	}
-	return shares, nil
+
+	// An extra stream has a claim to a share of all that the layout has not taken yet.
+	pool, poolShares := left, int64(1+spareShares)
+	for i, c := range claims {
+		if c.rank < firstShared || c.rank == rankExtra {
+			continue
+		}
+		sizes[i] = min(c.want, left/shares)
+		left -= sizes[i]
+		shares--
+		if c.stage == stageExists {
+			pool -= sizes[i]
+		} else {
+			poolShares++
+		}
+	}
+
+	for i, c := range claims {
+		if c.rank == rankExtra && c.rank >= firstShared {
+			sizes[i] = min(c.want, pool/poolShares)
+			pool -= sizes[i]
+		}
+	}
+	return sizes
+}
+
+// findFirstSharedRank returns the first rank whose streams cannot all get their wanted sizes. Many servers have a little
+// less storage than all features need, and their work queues should not shrink for features that may never be used.
+func findFirstSharedRank(claims []claim, budget int64) rank {
+	var wants [rankExtra + 1]int64
+	var largestExtra int64
+	for _, c := range claims {
+		if c.rank == rankExtra {
+			largestExtra = max(largestExtra, c.want)
+		} else {
+			wants[c.rank] += c.want
+		}
+	}
+
+	required, features := wants[rankRequired], wants[rankFeature]
+	spare := spareShares * largestExtra
+	switch {
+	case required+features+plannedStores*largestExtra <= budget:
+		return rankExtra + 1
+	case required+features+spare/leastFraction <= budget:
+		return rankExtra
+	case required+(features+spare)/leastFraction <= budget:
+		return rankFeature
+	}
+	return rankRequired
+}
+
+// fitFreeStorage returns the planned sizes, or lower ones if the streams that do not exist yet would exceed the free
+// storage. That happens after others have taken from it, or if the user has chosen large sizes.
+func fitFreeStorage(claims []claim, planned []int64, s supply) []int64 {
+	sizes := slices.Clone(planned)
+	grantsRequests := canGrantRequests(claims, s)
+	free, shares := s.free, int64(spareShares)
+	var flexible []int
+	var needed int64
+	for i, c := range claims {
+		switch {
+		case c.stage == stageExists:
+		case c.chosen > free && c.stage == stageLater: // It can never be created, so the others need not yield.
+		case c.chosen > 0:
+			free -= c.chosen
+		case c.stage == stageNow && c.isRequested && grantsRequests:
+			sizes[i] = c.want
+			free -= c.want
+		default:
+			flexible = append(flexible, i)
+			needed += sizes[i]
+			if c.name != "" { // The spare shares cover the expected stores.
+				shares++
+			}
+		}
+	}
+	if needed <= free {
+		return sizes
+	}
+
+	for _, i := range flexible {
+		sizes[i] = min(sizes[i], free/shares)
+	}
+	return sizes
+}
+
+// canGrantRequests reports whether the sizes that the user has asked for fit. They take precedence over streams that the
+// cluster may never need. An account must have space for one more such stream.
+func canGrantRequests(claims []claim, s supply) bool {
+	var needed, largest int64
+	for _, c := range claims {
+		switch {
+		case c.stage != stageNow:
+		case c.chosen > 0:
+			needed += c.chosen
+		case c.isRequested:
+			needed += c.want
+			largest = max(largest, c.want)
+		default:
+			needed += minStreamBytes
+		}
+	}
+
+	if !s.isServer {
+		needed += largest
+	}
+	return needed <= s.free
+}
+
+// sumClaims returns the free storage with which every stream gets its wanted or chosen size, whichever of them exist.
+func sumClaims(claims []claim) (total int64) {
+	for _, c := range claims {
+		total += max(c.want, c.chosen)
+	}
+	return total
 }

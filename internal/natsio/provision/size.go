@@ -1,8 +1,8 @@
 package provision
 
 import (
-	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -14,8 +14,42 @@ const (
 	defaultBytes   = 1 << 30
 	smallBytes     = 64 << 20 // Many clusters fill this in less than a minute.
 	minStreamBytes = 1 << 20
+	maxStreamBytes = 1 << 52   // The sum of many such sizes does not overflow.
 	memoryBytes    = 128 << 20 // The default size of an in-memory stream.
 )
+
+// The default sizes of the streams that need less than defaultBytes.
+const (
+	MembersBytes    = 64 << 20
+	HeartbeatsBytes = 16 << 20
+	LocksBytes      = 16 << 20
+	LaterBytes      = 256 << 20 // Half of it is headroom for the messages that become due.
+)
+
+// layoutSize is the default size of a stream of the layout, or 0 if Options.MaxBytes applies.
+type layoutSize struct {
+	stream wire.Stream
+	bytes  int64
+}
+
+// listLayoutSizes returns the streams of the layout, in the order in which a cluster creates the required ones.
+func listLayoutSizes() []layoutSize {
+	sizes := []layoutSize{
+		{wire.Members, MembersBytes},
+		{wire.Heartbeats, HeartbeatsBytes},
+		{wire.Locks, LocksBytes},
+		{wire.Work, 0},
+		{wire.Mail, 0},
+		{wire.Fanout, 0},
+		{wire.Later, LaterBytes},
+	}
+	for l := range wire.Layout() {
+		if !slices.ContainsFunc(sizes, func(s layoutSize) bool { return s.stream == l.Stream }) {
+			sizes = append(sizes, layoutSize{stream: l.Stream})
+		}
+	}
+	return sizes
+}
 
 const (
 	// All streams of the layout and three state stores fit, because those of the registry are small.
@@ -51,47 +85,39 @@ func selectTier(a *jetstream.AccountInfo, replicas int) (_ jetstream.Tier, copie
 	return a.Tier, replicas
 }
 
-// hasStorageLimit reports whether an account is known to limit the total size of the streams that planStorage plans.
-func hasStorageLimit(a *jetstream.AccountInfo, replicas int) bool {
-	if a == nil {
-		return false
-	}
-	tier, _ := selectTier(a, replicas)
-	return cmp.Or(tier.Limits.MaxStore, tier.Limits.MaxMemory) > 0
+// quota is what an account allows a new stream.
+type quota struct {
+	storage   jetstream.StorageType
+	perStream int64 // The largest size of a stream.
+	isLimited bool
+	free      int64 // The sizes of new streams may add up to this, if isLimited is set.
+	copies    int   // See selectTier.
 }
 
-// planStorage returns the size limit and the storage type of a new stream. The stream gets the wanted size, but at most
-// one of the equal shares of the account's free storage. Every stream has a limit, even in an unlimited account, because
-// due messages could not be stored if the account were full.
-func planStorage(want int64, a *jetstream.AccountInfo, replicas, shares int) (int64, jetstream.StorageType) {
+// quotaOf returns the quota for streams with that many replicas. a is nil if the limits are unknown.
+func quotaOf(a *jetstream.AccountInfo, replicas int) quota {
+	q := quota{storage: jetstream.FileStorage, perStream: maxStreamBytes}
 	if a == nil {
-		return want, jetstream.FileStorage
+		return q
 	}
+
 	tier, copies := selectTier(a, replicas)
-	storage := jetstream.FileStorage
 	perStream, all, used := tier.Limits.StoreMaxStreamBytes, tier.Limits.MaxStore, max(tier.Store, tier.ReservedStore)
 	if all == 0 { // File storage is disabled, as on an embedded server without Dir.
-		storage, want = jetstream.MemoryStorage, min(want, memoryBytes)
+		q.storage = jetstream.MemoryStorage
+		q.perStream = memoryBytes
 		perStream, all, used = tier.Limits.MemoryMaxStreamBytes, tier.Limits.MaxMemory, max(tier.Memory, tier.ReservedMemory)
 	}
+
 	if perStream > 0 {
-		want = min(want, perStream)
+		q.perStream = max(min(q.perStream, perStream), minStreamBytes)
 	}
 	if all > 0 {
-		want = min(want, (all-int64(used))/int64(copies*shares))
+		q.isLimited = true
+		q.copies = copies
+		q.free = max(all-int64(used), 0) / int64(copies)
 	}
-	return max(want, minStreamBytes), storage
-}
-
-// planAfterRefusal returns the size to try after the servers have refused one. They do not say how much they have free,
-// but the space of the streams that were just created is certain, and can be divided again.
-func planAfterRefusal(refused int64, created []jetstream.StreamConfig, shares int) int64 {
-	var reserved int64
-	for _, c := range created {
-		reserved += c.MaxBytes
-	}
-	certain := min(reserved/int64(len(created)+shares), refused/2)
-	return max(certain, refused/int64(shares), minStreamBytes)
+	return q
 }
 
 // countReplicas raises the reservations of an account without tiers to at least those of the given streams. A server reserves

@@ -12,7 +12,7 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-func TestSize(t *testing.T) {
+func TestQuota(t *testing.T) {
 	const mb = 1 << 20
 	limits := func(l jetstream.AccountLimits) jetstream.Tier { return jetstream.Tier{Limits: l} }
 	open := jetstream.AccountLimits{MaxStore: -1, MaxMemory: -1}
@@ -31,15 +31,20 @@ func TestSize(t *testing.T) {
 		}}, 1, 5, 100 * mb, jetstream.FileStorage},
 		"all of it is used": {&jetstream.AccountInfo{Tier: jetstream.Tier{
 			Store: 1000 * mb, Limits: jetstream.AccountLimits{MaxStore: 1000 * mb},
-		}}, 1, 5, minStreamBytes, jetstream.FileStorage},
+		}}, 1, 5, 0, jetstream.FileStorage},
 		"tier, limits per replica": {&jetstream.AccountInfo{Tiers: map[string]jetstream.Tier{
 			"R1": limits(open), "R3": limits(jetstream.AccountLimits{MaxStore: 600 * mb}),
 		}}, 3, 5, 100 * mb, jetstream.FileStorage},
 		"memory only": {&jetstream.AccountInfo{Tier: limits(jetstream.AccountLimits{MaxMemory: 600 * mb})}, 1, 5, 100 * mb, jetstream.MemoryStorage},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got, storage := planStorage(1024*mb, c.account, c.replicas, c.missing+1); got != c.want || storage != c.storage {
-				t.Errorf("%d bytes in %v, want %d in %v", got, storage, c.want, c.storage)
+			q := quotaOf(c.account, c.replicas)
+			got := min(1024*mb, q.perStream)
+			if q.isLimited {
+				got = min(got, q.free/int64(c.missing+1))
+			}
+			if got != c.want || q.storage != c.storage {
+				t.Errorf("a share is %d bytes in %v, want %d in %v", got, q.storage, c.want, c.storage)
 			}
 		})
 	}

@@ -12,8 +12,7 @@ import (
 )
 
 const (
-	laterMaxBytes = 256 << 20 // half of it is headroom: see laterUsage
-	mailboxSize   = 10_000    // messages per node and kind
+	mailboxSize = 10_000 // messages per node and kind
 
 	fanoutMaxAge = 24 * time.Hour
 	deadMaxAge   = 30 * 24 * time.Hour
@@ -38,7 +37,7 @@ func (s *Store) streamConfigs() []jetstream.StreamConfig {
 		provision.Config(s.names, wire.Fanout, jetstream.StreamConfig{Discard: jetstream.DiscardNew, MaxAge: fanoutMaxAge}),
 		// Schedules require DiscardOld.
 		provision.Config(s.names, wire.Later, jetstream.StreamConfig{
-			AllowMsgSchedules: true, AllowMsgTTL: true, MaxBytes: laterMaxBytes,
+			AllowMsgSchedules: true, AllowMsgTTL: true, MaxBytes: provision.LaterBytes,
 		}),
 		provision.Config(s.names, wire.Keys, jetstream.StreamConfig{
 			Discard: jetstream.DiscardNew, AllowAtomicPublish: true, AllowRollup: true,

@@ -1,0 +1,159 @@
+package provision
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// createStreams creates the missing streams with their planned sizes.
+func (a *provisioner) createStreams(ctx context.Context, missing []jetstream.StreamConfig) error {
+	p, err := a.planStreams(ctx, missing)
+	for err == nil && len(missing) > 0 {
+		c := a.configureStream(missing[0], p)
+		isChosen := a.chosenSize(c) > 0
+		if !isChosen {
+			a.logCappedSize(ctx, missing[0], c.MaxBytes) // A request that times out can still create the stream.
+		}
+
+		err = a.createStream(ctx, c)
+		switch {
+		case err == nil:
+			if !isChosen {
+				a.created = append(a.created, c)
+				a.warnIfSmall(c, min(a.wantedSize(missing[0]), smallBytes))
+			}
+			missing = missing[1:]
+		case natsio.Code(err) == codeReplicasNotSupported && a.defaultReplicas && a.Replicas > 1:
+			a.Replicas = 1 // JetStream is a single server behind a leaf node, or has one.
+			p, err = a.planStreams(ctx, missing)
+		case cannotReserve(err) && !isChosen && c.MaxBytes > minStreamBytes:
+			p, err = a.planAfterRefusal(ctx, missing, c.MaxBytes)
+		}
+	}
+	if err == nil {
+		return nil
+	}
+
+	failed := missing[0]
+	failed.Replicas = a.Replicas
+	return explainStreamError(err, failed)
+}
+
+// configureStream returns the configuration with which a missing stream is created.
+func (a *provisioner) configureStream(c jetstream.StreamConfig, p plan) jetstream.StreamConfig {
+	a.setReplicas(&c)
+	c.Storage = p.storage
+	c.MaxBytes = 0
+	a.Configure(&c)
+	c.MaxBytes = cmp.Or(c.MaxBytes, p.sizes[c.Name])
+
+	if _, isOurs := a.Cluster.LookupStream(c.Name); isOurs && p.budget > 0 {
+		metadata := map[string]string{wire.MetadataBudget: strconv.FormatInt(p.budget, 10)}
+		maps.Copy(metadata, c.Metadata)
+		c.Metadata = metadata
+	}
+
+	// A stream that is deleted and recreated must never reuse a sequence, or late acks for old messages would count for
+	// new ones.
+	c.FirstSeq = cmp.Or(c.FirstSeq, uint64(time.Now().UnixMicro()))
+	return c
+}
+
+func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig) error {
+	return a.sendRequest(ctx, "$JS.API.STREAM.CREATE."+c.Name, func(ctx context.Context) error {
+		s, err := a.js.CreateStream(ctx, c)
+		if err != nil {
+			return err
+		}
+
+		a.existing[c.Name] = c
+		a.warnIfWindowIsShort(s.CachedInfo().Config)
+		return natsio.CheckVersion(s.CachedInfo().Config.Metadata[versionKey])
+	})
+}
+
+// planAfterRefusal returns a new plan after NATS has refused the size of the first missing stream. Usually, somebody else has
+// taken storage since it was measured.
+//
+// If the storage cannot be measured, all that is known is that the servers have less than the refused size besides the
+// streams that this call has just created. Those are planned again, or nothing might be left for the others.
+func (a *provisioner) planAfterRefusal(ctx context.Context, missing []jetstream.StreamConfig, refused int64) (plan, error) {
+	name := missing[0].Name
+	p, err := a.planStreams(ctx, missing)
+	if err != nil || p.sizes[name] < refused {
+		return p, err
+	}
+
+	var reclaimed int64
+	for _, c := range a.created {
+		reclaimed += c.MaxBytes
+	}
+	found, err := a.surveyStreams(ctx, slices.Concat(a.created, missing), p.quota)
+	if err != nil {
+		return p, err
+	}
+
+	guess := newSupply(max(reclaimed, refused-1), found.reserved, 0, found.hasNeighbors)
+	guess.isServer = true
+	p.budget = guess.budget
+	p.sizes = planSizes(found.claims, guess)
+	p.sizes[name] = min(p.sizes[name], max(refused/2, minStreamBytes))
+	return p, a.shrinkCreated(ctx, p.sizes)
+}
+
+// shrinkCreated reduces the streams that this call has created to the given sizes.
+func (a *provisioner) shrinkCreated(ctx context.Context, sizes map[string]int64) error {
+	for i := range a.created {
+		c := &a.created[i]
+		if c.MaxBytes <= sizes[c.Name] {
+			continue
+		}
+
+		c.MaxBytes = sizes[c.Name]
+		a.existing[c.Name] = *c
+		err := a.sendRequest(ctx, "$JS.API.STREAM.UPDATE."+c.Name, func(ctx context.Context) error {
+			_, err := a.js.UpdateStream(ctx, *c)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *provisioner) warnIfSmall(c jetstream.StreamConfig, enough int64) {
+	if c.MaxBytes < enough {
+		a.Log.Warn("NATS has little free storage, so a new stream is small and will fill up soon: "+
+			"raise the limits of the server or account, then resize it with `catga streams set`",
+			"stream", c.Name, "bytes", c.MaxBytes)
+	}
+}
+
+// logCappedSize reports if it is fitServers that has lowered the size of a new stream. Most machines cause that, so only a
+// small result is a warning. The stream does not grow by itself, because a server that is down may still be as small.
+func (a *provisioner) logCappedSize(ctx context.Context, c jetstream.StreamConfig, size int64) {
+	isCapped := size == a.wantedSize(c) && size < a.usualSize(c)
+	if !isCapped || a.lastCapped == c.Name {
+		return
+	}
+
+	a.lastCapped = c.Name
+	level := slog.LevelInfo
+	if size < smallBytes {
+		level = slog.LevelWarn
+	}
+	a.Log.Log(ctx, level, "the memory or disk of the smallest server caps the size of a new stream; "+
+		"on a larger machine, raise it with `catga streams set`",
+		"stream", c.Name, "bytes", size, "server_memory", a.capacity.Memory, "server_disk", a.capacity.Disk)
+}
