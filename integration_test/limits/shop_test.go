@@ -105,6 +105,7 @@ func (s *shop) useEveryFeature(ctx context.Context) error {
 		s.Send(ctx, cluster.To("a"), expect("mail")),
 		s.Send(ctx, cluster.All(), expect("broadcast")),
 		s.Send(ctx, cluster.Lane("tenant"), limited{expect("lane")}),
+		s.Send(ctx, cluster.Topic("news"), item{}),
 		s.Publish(ctx, announced{expect("event")}),
 		s.SendBatch(ctx, cluster.Any(), backlog),
 		s.SendBatch(ctx, cluster.Any(), shared),
@@ -123,11 +124,6 @@ func (s *shop) useEveryFeature(ctx context.Context) error {
 		}
 	}
 	if _, err := jobs.Result[bool](ctx, s.Node, "order"); err != nil {
-		return err
-	}
-
-	// The size of a stream depends on those before it, so this one must not race with the one that the job creates.
-	if err := s.Send(ctx, cluster.Topic("news"), item{}); err != nil {
 		return err
 	}
 	for _, name := range stores {
