@@ -58,7 +58,7 @@ func listCases() []limitCase {
 		{jetStream: "max_file_store: 512MB", ratio: 3},
 		{jetStream: "max_file_store: 10GB", ratio: 4},
 		{jetStream: "max_file_store: 1GB", servers: 3, ratio: 3},
-		{name: "no permission to measure", jetStream: "max_file_store: 2GB", user: permissionsWithout("$JS.API.STREAM.DELETE."), ratio: 3},
+		{name: "no permission to measure", jetStream: "max_file_store: 2GB", user: permissionsWithout("$JS.API.STREAM.DELETE.")},
 		{name: "more servers than replicas", jetStream: "max_file_store: 512MB", servers: 4},
 		{jetStream: "max_file_store: 4MB", fails: []string{"max_file_store"}},
 		{jetStream: "max_memory_store: 400MB", quota: "max_file: 0", ratio: 3},

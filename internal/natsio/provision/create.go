@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -113,6 +114,7 @@ func (a *provisioner) planAfterRefusal(ctx context.Context, missing []jetstream.
 
 // shrinkCreated reduces the streams that this call has created to the given sizes.
 func (a *provisioner) shrinkCreated(ctx context.Context, sizes map[string]int64) error {
+	hasShrunk := false
 	for i := range a.created {
 		c := &a.created[i]
 		if c.MaxBytes <= sizes[c.Name] {
@@ -128,6 +130,11 @@ func (a *provisioner) shrinkCreated(ctx context.Context, sizes map[string]int64)
 		if err != nil {
 			return err
 		}
+		hasShrunk = true
+	}
+
+	if hasShrunk && !read.IsSingleServer(a.nc) { // Otherwise the leader would refuse ever smaller sizes.
+		natsio.Sleep(ctx, usageReportDelay)
 	}
 	return nil
 }

@@ -50,58 +50,71 @@ func (m measurement) supply(found survey) (s supply, isScarce bool) {
 	return s, true
 }
 
-// measureServers finds out whether the servers have enough bytes free, which takes one request. If not, it finds the free
-// storage by bisection.
+// measureServers returns what can be known about the free storage of the servers. enough is the most that matters.
 func (a *provisioner) measureServers(
 	ctx context.Context, missing []jetstream.StreamConfig, q quota, enough int64,
 ) (measurement, error) {
-	probe, ok := a.chooseProbe(ctx, missing)
-	if !ok {
+	if !a.mayProbe(ctx, missing) {
 		return measurement{}, nil
 	}
-	probe.Storage = q.storage
+
+	probe := jetstream.StreamConfig{Name: a.Cluster.StorageProbe(), Storage: q.storage, Replicas: 1, MaxAge: -1}
+	if a.Replicas > 1 {
+		probe.Replicas = a.Replicas + 1
+		probe.MaxAge = 0
+	}
 	if q.isLimited { // The account's limit is checked first, and would hide that of the servers.
 		enough = min(enough, q.free*int64(q.copies)/int64(probe.Replicas))
+	}
+
+	free, err := a.bisectStorage(ctx, probe, enough)
+	switch {
+	case errors.Is(err, errUnmeasurable):
+		return measurement{}, nil
+	case err != nil:
+		return measurement{}, err
+	case free >= enough:
+		return measurement{isAmple: true}, nil
+	}
+	return measurement{isScarce: true, free: free}, nil
+}
+
+// bisectStorage returns the largest size, up to enough, that the servers have for a probe. It tries enough first.
+func (a *provisioner) bisectStorage(ctx context.Context, probe jetstream.StreamConfig, enough int64) (int64, error) {
+	// If a server has missed the ping, NATS creates the probe. A large one would take the storage from other streams, even
+	// for a second after its deletion.
+	if probe.Replicas > 1 {
+		probe.MaxBytes = minStreamBytes
+		if _, err := a.sendProbe(ctx, probe); err != nil {
+			return 0, err
+		}
 	}
 
 	fits, lacks := int64(0), enough+1
 	for probe.MaxBytes = enough; lacks-fits > minStreamBytes; probe.MaxBytes = fits + (lacks-fits)/2 {
 		hasSpace, err := a.sendProbe(ctx, probe)
 		switch {
-		case errors.Is(err, errUnmeasurable):
-			return measurement{}, nil
 		case err != nil:
-			return measurement{}, err
+			return 0, err
 		case hasSpace:
 			fits = probe.MaxBytes
 		default:
 			lacks = probe.MaxBytes
 		}
 	}
-
-	if lacks > enough {
-		return measurement{isAmple: true}, nil
-	}
-	return measurement{isScarce: true, free: fits}, nil
+	return fits, nil
 }
 
-// chooseProbe returns a stream that the servers will refuse, or false if there is none that would reveal their storage.
-func (a *provisioner) chooseProbe(ctx context.Context, missing []jetstream.StreamConfig) (jetstream.StreamConfig, bool) {
-	probe := jetstream.StreamConfig{Name: a.Cluster.StorageProbe(), Replicas: 1}
+// mayProbe reports whether a probe is permitted, and is likely to reveal the storage for the missing streams.
+func (a *provisioner) mayProbe(ctx context.Context, missing []jetstream.StreamConfig) bool {
 	hasPlacement := slices.ContainsFunc(missing, func(c jetstream.StreamConfig) bool { return c.Placement != nil })
 	isForbidden := slices.ContainsFunc(access.StorageProbe(a.Cluster), func(subject string) bool {
 		return !access.MayPublish(ctx, a.nc, subject)
 	})
-	if hasPlacement || isForbidden || a.Replicas >= maxReplicas || hasMoreServers(ctx, a.nc, a.Replicas) {
-		return probe, false
+	if hasPlacement || isForbidden || a.Replicas >= maxReplicas {
+		return false
 	}
-
-	if a.Replicas == 1 {
-		probe.MaxAge = -1
-	} else {
-		probe.Replicas = a.Replicas + 1
-	}
-	return probe, true
+	return a.hasPendingProbe || !hasMoreServers(ctx, a.nc, a.Replicas)
 }
 
 // hasMoreServers reports whether NATS may have more than n servers.
@@ -117,7 +130,7 @@ func hasMoreServers(ctx context.Context, nc *nats.Conn, n int) bool {
 	defer cancel()
 	replies := 0
 	ping := &nats.Msg{Subject: wire.PingServersSubject, Data: []byte(wire.PingServersRequest)}
-	_ = natsio.CollectReplies(ctx, nc, ping, func(*nats.Msg) bool { // If a server is missed, sendProbe notices it.
+	_ = natsio.CollectReplies(ctx, nc, ping, func(*nats.Msg) bool { // An error looks like silence.
 		replies++
 		return replies <= n
 	})
@@ -130,6 +143,8 @@ func (a *provisioner) sendProbe(ctx context.Context, probe jetstream.StreamConfi
 		return placeProbe(ctx, a.js, probe)
 	})
 
+	a.hasPendingProbe = isTransient(err) && natsio.Code(err) != codeNoPeers
+
 	expected := codeNoPeers
 	if probe.Replicas == 1 {
 		expected = codeInvalidConfig
@@ -139,7 +154,7 @@ func (a *provisioner) sendProbe(ctx context.Context, probe jetstream.StreamConfi
 		return false, nil
 	case natsio.Code(err) == expected:
 		return true, nil
-	case isTransient(err):
+	case a.hasPendingProbe:
 		return false, err
 	}
 	return false, errUnmeasurable
