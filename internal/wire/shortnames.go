@@ -30,6 +30,19 @@ type NamedStream struct {
 	AgeLimit, SubjectLimit bool
 }
 
+// ParseStore returns the cluster and the name of the state store that a stream backs. Both may contain "_", so only feed, the
+// wildcard to which the stream republishes its keys, tells where one ends.
+func ParseStore(stream, feed string) (c Cluster, store string, ok bool) {
+	rest, _ := strings.CutPrefix(stream, bucketStreamPrefix+stateBucketPrefix)
+	for i := range len(rest) {
+		c, store = Cluster(rest[:i]), rest[i+1:]
+		if c.StateBucket(store).Stream() == stream && c.StateFeedSubject(store, ">") == feed {
+			return c, store, true
+		}
+	}
+	return "", "", false
+}
+
 // LookupStream finds a stream of the cluster by its short name or by its name on the server.
 func (c Cluster) LookupStream(name string) (NamedStream, bool) {
 	for _, l := range layout {

@@ -8,11 +8,16 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // checkConfig returns ErrDiffers if an existing stream has settings that would break a guarantee. The error lists all of
 // them, and the command that fixes them.
 func checkConfig(have, want jetstream.StreamConfig) error {
+	if err := checkOwner(have, want); err != nil {
+		return err
+	}
+
 	var wrong, flags []string
 	recreate := false
 	check := func(ok bool, setting string, have, want any, flag string) {
@@ -56,6 +61,22 @@ func checkConfig(have, want jetstream.StreamConfig) error {
 		fix = fmt.Sprintf("nats stream rm %s --force (its messages are lost; the next node creates it again)", want.Name)
 	}
 	return fmt.Errorf("%w: %s: %s: fix it with: %s", natsio.ErrDiffers, want.Name, strings.Join(wrong, ", "), fix)
+}
+
+// checkOwner returns ErrDiffers if the name of a state store's bucket is taken by a store of another cluster. No command
+// fixes that: editing the stream would take the data away from its owner.
+func checkOwner(have, want jetstream.StreamConfig) error {
+	if have.RePublish == nil || want.RePublish == nil {
+		return nil
+	}
+
+	owner, theirs, isStore := wire.ParseStore(have.Name, have.RePublish.Destination)
+	cluster, ours, wantsStore := wire.ParseStore(want.Name, want.RePublish.Destination)
+	if !isStore || !wantsStore || owner == cluster {
+		return nil
+	}
+	return fmt.Errorf("%w: %s holds the state store %s of the cluster %s: choose another name for the store %s of the cluster %s",
+		natsio.ErrDiffers, have.Name, theirs, owner, ours, cluster)
 }
 
 func describeRepublish(c jetstream.StreamConfig) string {
