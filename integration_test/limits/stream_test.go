@@ -5,12 +5,15 @@ package limits_test
 import (
 	"context"
 	"errors"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/state"
 )
 
@@ -94,6 +97,63 @@ func TestRetriesReturnToAFullStream(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// A replicated stream needs space for the new value beside the old one, which is more than the reserve of this store.
+func TestFullStoreAcceptsValuesThatDoNotGrow(t *testing.T) {
+	onOneAndThree(t, "", func(l *lab) {
+		n := l.join("a", func(*cluster.Node) {})
+		s, err := state.Open[string](l.ctx(), n, "pages")
+		l.must(err)
+		set := func(key, text string) error {
+			_, err := s.Update(l.ctx(), key, func(v *string) error { *v = text; return nil })
+			return err
+		}
+		const pages, size = 6, 120 << 10
+		for i := range pages {
+			l.must(set(name("page", i), strings.Repeat("x", size)))
+		}
+		l.fill(func(i int, text string) error { return set(name("key", i), text) })
+
+		var writers sync.WaitGroup
+		for i := range pages {
+			writers.Go(func() {
+				for _, letter := range []string{"a", "b", "c"} {
+					if err := set(name("page", i), strings.Repeat(letter, size)); err != nil {
+						l.Errorf("replacing a value: %v", err)
+					}
+				}
+			})
+		}
+		writers.Wait()
+
+		if err := set("new", strings.Repeat("x", 1000)); !errors.Is(err, cluster.ErrFull) {
+			l.Errorf("a new key gets %v, want ErrFull", err)
+		}
+		_, err = n.Streams().Update(l.ctx(), "state.pages", cluster.StreamLimits{MaxBytes: 2 << 20})
+		l.must(err)
+		l.must(set("new", strings.Repeat("x", 500<<10)))
+	})
+}
+
+func TestFullStoreExplainsWhyItRefusesAValueThatDoesNotGrow(t *testing.T) {
+	natstest.Slow(t)
+	t.Parallel()
+	l := &lab{T: t, url: natstest.StartCluster(t, 3).URL()}
+	_, err := state.Open[string](l.ctx(), l.join("a", func(*cluster.Node) {}), "pages")
+	l.must(err)
+	n := must(cluster.New(natstest.Dial(l, l.url), cluster.Config{Cluster: "shop", NoProvision: true}))
+	defer n.Close()
+	s := must(state.Open[string](l.ctx(), n, "pages"))
+	set := func(letter string) error {
+		_, err := s.Update(l.ctx(), "index", func(v *string) error { *v = strings.Repeat(letter, 600<<10); return nil })
+		return err
+	}
+
+	l.must(set("a"))
+	if err := set("b"); !errors.Is(err, cluster.ErrFull) || !strings.Contains(err.Error(), "NoProvision") {
+		l.Errorf("got %v, want ErrFull with the reason", err)
 	}
 }
 

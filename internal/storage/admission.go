@@ -100,7 +100,7 @@ func (a *Admission) measure(ctx context.Context, size int64, p Priority) bool {
 	if err != nil || info.Config.MaxBytes <= 0 {
 		return true
 	}
-	limit, used := info.Config.MaxBytes, int64(info.State.Bytes)+inFlight
+	limit, used := NominalLimit(info.Config.MaxBytes, info.Config.Metadata), int64(info.State.Bytes)+inFlight
 	reserve := reserveOf(limit)
 	free := limit - reserve - used
 	a.unchecked, a.allowance, a.stale = false, free/sendersPerMeasurement, reserve/staleSenders

@@ -123,7 +123,10 @@ func (a *provisioner) surveyStreams(ctx context.Context, now []jetstream.StreamC
 	expected := a.listExpectedStores()
 	stores := slices.Clone(expected)
 	hasNeighbors := false
-	listed, _ := listNames(ctx, a.nc, "$JS.API.STREAM.NAMES") // Without them, the plan leaves more space than it has to.
+	listed, _ := listNames(ctx, a.nc, "$JS.API.STREAM.NAMES") // A store that is missed only makes the plan more cautious.
+	if len(listed) == 0 {
+		listed = listPermittedStores(ctx, a.nc, a.Cluster)
+	}
 	for _, name := range listed {
 		owner, _, isInLayout := wire.ParseStream(name)
 		hasNeighbors = hasNeighbors || (isInLayout && owner != a.Cluster)

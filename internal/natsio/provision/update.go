@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
@@ -39,6 +41,29 @@ func StateStreams(ctx context.Context, nc *nats.Conn, c wire.Cluster) ([]string,
 	})
 	slices.Sort(names)
 	return names, err
+}
+
+// PossibleStateStreams is like StateStreams. If the user may not list streams, it returns those that its permissions name,
+// which need not exist.
+func PossibleStateStreams(ctx context.Context, nc *nats.Conn, c wire.Cluster) []string {
+	names, _ := StateStreams(ctx, nc, c)
+	if len(names) > 0 {
+		return names
+	}
+	return listPermittedStores(ctx, nc, c)
+}
+
+// listPermittedStores returns the streams of the state stores that the permissions of the NATS user name, sorted.
+func listPermittedStores(ctx context.Context, nc *nats.Conn, c wire.Cluster) (names []string) {
+	user, _ := access.DescribeUser(ctx, nc)
+	for _, subject := range user.Publish.Allow {
+		name, _ := strings.CutPrefix(subject, "$JS.API.STREAM.INFO.")
+		if s, _ := c.LookupStream(name); s.Store != "" && s.Name == name {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // Update changes the limits of an existing stream. Unless force is set, it returns [outcome.ErrWouldDiscard] instead of

@@ -1,0 +1,122 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/flight"
+	"github.com/catga/catga-go/internal/natsio/provision"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+const (
+	// raiseRetryDelay is how long a failure to raise a limit stands for further attempts.
+	raiseRetryDelay = 5 * time.Second
+	// writeOverhead exceeds the bytes that the conditions of a write and the server add to a message.
+	writeOverhead = 256
+)
+
+// NominalLimit returns the size limit that applies to new keys and growing values, given the limit and the metadata of a
+// stream. It is lower than maxBytes once [Headroom] has raised that, until an operator sets another limit.
+func NominalLimit(maxBytes int64, metadata map[string]string) int64 {
+	var nominal, raised int64
+	if _, err := fmt.Sscanf(metadata[wire.StoreLimitMetadata], "%d/%d", &nominal, &raised); err != nil || raised != maxBytes {
+		return maxBytes
+	}
+	return nominal
+}
+
+// Headroom lets a full state store replace a value. A replicated stream counts the new value in addition to the old one, so it
+// refuses a value that is larger than the reserve of [Admission]. A larger reserve would refuse writes that fit today.
+// Instead, Headroom raises the limit of the stream once, and Admission keeps enforcing the old one.
+//
+// It is safe for concurrent use.
+type Headroom struct {
+	JS          jetstream.JetStream
+	Cluster     wire.Cluster
+	Stream      string
+	NoProvision bool
+	Log         *slog.Logger
+
+	raises  flight.Group[struct{}, struct{}]
+	failure atomic.Pointer[raiseFailure]
+}
+
+type raiseFailure struct {
+	err error
+	at  time.Time
+}
+
+// MakeSpace is called after the stream has refused m, which replaces a message that is at least as large. It returns nil if
+// another attempt can succeed, and otherwise the reason why the limit cannot be raised.
+func (h *Headroom) MakeSpace(ctx context.Context, m *nats.Msg) error {
+	info, err := provision.Describe(ctx, h.JS, h.Stream)
+	if err != nil {
+		return err
+	}
+
+	c := info.Config
+	switch {
+	case c.MaxBytes <= 0, c.MaxMsgs > 0 && int64(info.State.Msgs) >= c.MaxMsgs:
+		return errors.New("the store has a limit on its number of keys")
+	case int64(info.State.Bytes)+int64(m.Size())+writeOverhead <= c.MaxBytes: // Concurrent writes have needed the space.
+		return nil
+	case NominalLimit(c.MaxBytes, c.Metadata) < c.MaxBytes:
+		return errors.New("the space that was added for that is used up")
+	case h.NoProvision:
+		return errors.New("the node has Config.NoProvision, so it cannot add space for that")
+	}
+
+	if last := h.failure.Load(); last != nil && time.Since(last.at) < raiseRetryDelay {
+		return last.err
+	}
+	_, err = h.raises.Do(ctx, struct{}{}, func() (none struct{}, err error) {
+		if err = h.raiseLimit(ctx, c.MaxBytes); err != nil && ctx.Err() == nil {
+			err = fmt.Errorf("no space can be added for that: %s", err.Error()) // Callers must not mistake it for the write's error.
+			h.failure.Store(&raiseFailure{err, time.Now()})
+		}
+		return none, err
+	})
+	return err
+}
+
+// raiseLimit adds the headroom to a stream, unless its limit has changed meanwhile.
+func (h *Headroom) raiseLimit(ctx context.Context, limit int64) error {
+	nc := h.JS.Conn()
+	if subject := "$JS.API.STREAM.UPDATE." + h.Stream; !access.Allows(ctx, nc, subject) {
+		return fmt.Errorf("%w: allow this NATS user to publish to %s", natsio.ErrDenied, subject)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout) // A late update would undo an operator's.
+	defer cancel()
+	info, err := read.CurrentInfo(ctx, h.JS, h.Stream)
+	if err != nil || info.Config.MaxBytes != limit {
+		return err
+	}
+
+	// The new limit is odd, so that it differs from any size that an operator sets later.
+	want := info.Config
+	want.MaxBytes = (limit + min(limit, 2*nc.MaxPayload())) | 1
+	want.Metadata = map[string]string{}
+	maps.Copy(want.Metadata, info.Config.Metadata)
+	want.Metadata[wire.StoreLimitMetadata] = fmt.Sprintf("%d/%d", limit, want.MaxBytes)
+	if _, err := provision.Reconfigure(ctx, h.JS, h.Cluster, info, want); err != nil {
+		return err
+	}
+
+	h.Log.Warn("a state store is full, so its size limit was raised for values that do not grow; "+
+		"the old limit still applies to the others until you set one with `catga streams set`",
+		"stream", h.Stream, "limit", limit, "raised", want.MaxBytes)
+	return nil
+}
