@@ -21,6 +21,7 @@ var routineTexts = []string{
 	"resetting first sequence", // An empty replica begins to catch up.
 	"Did not receive all ",     // A list of streams or consumers lacks those that a restarting server has led.
 	"system account not setup", // A Raft group starts during the shutdown.
+	"(Max Bytes: ",             // A server lacks the storage for a new stream. Nodes measure it with such requests.
 
 	// After a crash, every stream and Raft log rebuilds its caches. Start logs one line about that.
 	"Stream state outdated",

@@ -33,6 +33,7 @@ func TestLogKeepsWhatDiffers(t *testing.T) {
 func TestLevelsOfServerMessages(t *testing.T) {
 	for text, want := range map[string]slog.Level{
 		"Metalayer blocking snapshot starting":                               NoticeLevel,
+		"Peer selection: discard a@c (Max Bytes: 9) exceeds available":       NoticeLevel,
 		"Failed to install snapshot for '$G > S' [S-R3F-x]: store is closed": NoticeLevel,
 		"Failed to install snapshot for '$G > S' [S-R3F-x]: no space left":   slog.LevelError,
 		"Error trying to connect to route (attempt 1): connection refused":   slog.LevelInfo,
