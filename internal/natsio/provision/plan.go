@@ -138,13 +138,30 @@ func divideBudget(claims []claim, s supply) []int64 {
 		}
 	}
 
+	expected := int64(plannedStores)
 	for i, c := range claims {
-		if c.rank == rankExtra && c.rank >= firstShared {
+		switch {
+		case c.rank != rankExtra || c.rank < firstShared:
+			continue
+		case firstShared == rankExtra && expected > 0:
+			sizes[i] = sizeExpectedStore(c.want, pool, expected)
+			expected--
+		default:
 			sizes[i] = min(c.want, pool/poolShares)
-			pool -= sizes[i]
 		}
+		pool -= sizes[i]
 	}
 	return sizes
+}
+
+// sizeExpectedStore returns the size of a state store on a server that has space for the whole layout, with pool bytes to
+// spare. expected counts this store and the later ones of the plan. Most clusters have few stores, so the first ones get
+// their wanted size if enough remains for the others.
+func sizeExpectedStore(want, pool, expected int64) int64 {
+	if pool-want >= spareShares*want/leastFraction {
+		return want
+	}
+	return min(want, pool/(expected+1))
 }
 
 // findFirstSharedRank returns the first rank whose streams cannot all get their wanted sizes. Many servers have a little

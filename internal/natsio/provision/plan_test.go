@@ -271,7 +271,8 @@ func TestLoneClusterKeepsTheDefaultSizesThatFitItsServer(t *testing.T) {
 		{4 << 30, 266, 266, 136},
 		{7 << 30, 1024, 188, 96},
 		{10 << 30, 1024, 529, 271},
-		{11 << 30, 1024, 1024, 86},
+		{11 << 30, 1024, 1024, 168},
+		{12 << 30, 1024, 1024, 224},
 		{13664 * mib, 1024, 1024, 1024},
 		{50e9, 1024, 1024, 1024},
 	} {
@@ -282,6 +283,20 @@ func TestLoneClusterKeepsTheDefaultSizesThatFitItsServer(t *testing.T) {
 				if got[short] < want*mib {
 					t.Errorf("limit %d and order %v give %s %d MiB, want %d", tt.limit, order, short, got[short]/mib, want)
 				}
+			}
+		}
+	}
+}
+
+func TestFirstStoresKeepTheDefaultSizeBesideAllFeatures(t *testing.T) {
+	for limit, want := range map[int64][]int64{12 << 30: {1024, 224, 224}, 13 << 30: {1024, 1024, 336}} {
+		for _, order := range listOrders()[:4] {
+			storage := &modelStorage{limit: limit, free: limit}
+			sizes := storage.newCluster(nil).create(t, order...).sizes
+
+			got := []int64{sizes["state.a"] / mib, sizes["state.b"] / mib, sizes["state.c"] / mib}
+			if !slices.Equal(got, want) {
+				t.Errorf("limit %d and order %v give the stores %v MiB, want %v", limit, order, got, want)
 			}
 		}
 	}
@@ -321,7 +336,7 @@ func TestOthersYieldToAChosenSizeThatExceedsThePlan(t *testing.T) {
 }
 
 func TestFurtherStoresFit(t *testing.T) {
-	forEachStorage(t, []int64{512 * mib, 10 << 30, 16 << 30}, func(t *testing.T, newStorage func() *modelStorage) {
+	forEachStorage(t, []int64{512 * mib, 10 << 30, 12 << 30, 16 << 30}, func(t *testing.T, newStorage func() *modelStorage) {
 		c := newStorage().newCluster(nil).create(t, listOrders()[0]...)
 		for i := range 12 {
 			c.create(t, step{fmt.Sprint("state.more", i)})
