@@ -44,7 +44,7 @@ type lab struct {
 func newLab(t testing.TB) *lab {
 	var none *members.View
 	return &lab{
-		Mem: natstest.Memory(t), options: provision.Options{MaxBytes: 64 << 20}, // the server has 1 GiB of memory
+		Mem: natstest.Memory(t), options: provision.Options{MaxBytes: 64 << 20},
 		all: map[string]members.Member{}, memory: 4 << 30, now: none.Next(nil, true), locks: map[string]chan struct{}{},
 	}
 }

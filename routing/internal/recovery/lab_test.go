@@ -97,7 +97,7 @@ func (c *cluster) join(t testing.TB, id string, mail queue.Mail, kinds ...string
 	nc := c.dial()
 	s, err := msgstore.Open(t.Context(), nc, msgstore.Config{
 		Cluster: "test", Node: id, Choose: c.choose,
-		Streams: provision.Options{MaxBytes: 64 << 20}, // the server has 1 GiB of memory
+		Streams: provision.Options{MaxBytes: 64 << 20},
 	})
 	if err != nil {
 		t.Fatal(err)
