@@ -11,6 +11,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 )
@@ -100,7 +101,8 @@ func (a *Admission) measure(ctx context.Context, size int64, p Priority) bool {
 	if err != nil || info.Config.MaxBytes <= 0 {
 		return true
 	}
-	limit, used := NominalLimit(info.Config.MaxBytes, info.Config.Metadata), int64(info.State.Bytes)+inFlight
+	limit := provision.NominalLimit(info.Config.MaxBytes, info.Config.Metadata)
+	used := int64(info.State.Bytes) + inFlight
 	reserve := reserveOf(limit)
 	free := limit - reserve - used
 	a.unchecked, a.allowance, a.stale = false, free/sendersPerMeasurement, reserve/staleSenders

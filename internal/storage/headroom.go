@@ -27,16 +27,6 @@ const (
 	writeOverhead = 256
 )
 
-// NominalLimit returns the size limit that applies to new keys and growing values, given the limit and the metadata of a
-// stream. It is lower than maxBytes once [Headroom] has raised that, until an operator sets another limit.
-func NominalLimit(maxBytes int64, metadata map[string]string) int64 {
-	var nominal, raised int64
-	if _, err := fmt.Sscanf(metadata[wire.StoreLimitMetadata], "%d/%d", &nominal, &raised); err != nil || raised != maxBytes {
-		return maxBytes
-	}
-	return nominal
-}
-
 // Headroom lets a full state store replace a value. A replicated stream counts the new value in addition to the old one, so it
 // refuses a value that is larger than the reserve of [Admission]. A larger reserve would refuse writes that fit today.
 // Instead, Headroom raises the limit of the stream once, and Admission keeps enforcing the old one.
@@ -72,7 +62,7 @@ func (h *Headroom) MakeSpace(ctx context.Context, m *nats.Msg) error {
 		return errors.New("the store has a limit on its number of keys")
 	case int64(info.State.Bytes)+int64(m.Size())+writeOverhead <= c.MaxBytes: // Concurrent writes have needed the space.
 		return nil
-	case NominalLimit(c.MaxBytes, c.Metadata) < c.MaxBytes:
+	case provision.NominalLimit(c.MaxBytes, c.Metadata) < c.MaxBytes:
 		return errors.New("the space that was added for that is used up")
 	case h.NoProvision:
 		return errors.New("the node has Config.NoProvision, so it cannot add space for that")

@@ -27,6 +27,16 @@ func LimitsOf(c jetstream.StreamConfig) Limits {
 	return Limits{orUnlimited(c.MaxBytes), orUnlimited(c.MaxAge), orUnlimited(c.MaxMsgsPerSubject)}
 }
 
+// NominalLimit returns the size limit that applies to new keys and growing values, given the limit and the metadata of a
+// stream. It is lower than maxBytes once a node has enlarged a full state store, until an operator sets another limit.
+func NominalLimit(maxBytes int64, metadata map[string]string) int64 {
+	var nominal, raised int64
+	if _, err := fmt.Sscanf(metadata[wire.StoreLimitMetadata], "%d/%d", &nominal, &raised); err != nil || raised != maxBytes {
+		return maxBytes
+	}
+	return nominal
+}
+
 func orUnlimited[T ~int64](limit T) T {
 	if limit <= 0 {
 		return -1
