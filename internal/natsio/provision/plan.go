@@ -138,20 +138,39 @@ func divideBudget(claims []claim, s supply) []int64 {
 		}
 	}
 
-	expected := int64(plannedStores)
+	// The extra streams of one call get equal shares.
+	pending := countNewExtras(claims)
+	expected := plannedStores + max(pending-1, 0)
 	for i, c := range claims {
-		switch {
-		case c.rank != rankExtra || c.rank < firstShared:
+		if c.rank != rankExtra || c.rank < firstShared {
 			continue
+		}
+		if c.stage == stageNow {
+			pending--
+		}
+
+		switch {
 		case firstShared == rankExtra && expected > 0:
 			sizes[i] = sizeExpectedStore(c.want, pool, expected)
 			expected--
+		case c.stage == stageNow:
+			sizes[i] = min(c.want, pool/(poolShares+pending))
 		default:
 			sizes[i] = min(c.want, pool/poolShares)
 		}
 		pool -= sizes[i]
 	}
 	return sizes
+}
+
+// countNewExtras returns how many extra streams are created now.
+func countNewExtras(claims []claim) (n int64) {
+	for _, c := range claims {
+		if c.rank == rankExtra && c.stage == stageNow {
+			n++
+		}
+	}
+	return n
 }
 
 // sizeExpectedStore returns the size of a state store on a server that has space for the whole layout, with pool bytes to
@@ -182,7 +201,7 @@ func findFirstSharedRank(claims []claim, budget int64) rank {
 	switch {
 	case required+features+plannedStores*largestExtra <= budget:
 		return rankExtra + 1
-	case required+features+spare/leastFraction <= budget:
+	case required+features+(largestExtra+spare)/leastFraction <= budget:
 		return rankExtra
 	case required+(features+spare)/leastFraction <= budget:
 		return rankFeature

@@ -19,7 +19,7 @@ const mib = 1 << 20
 func listLimits() []int64 {
 	return []int64{
 		256e6, 256 * mib, 400 * mib, 512 * mib, 1e9, 1 << 30, 2 << 30, 3 << 30, 4 << 30, 5 << 30, 6 << 30, 6623 * mib, 6624 * mib,
-		8 << 30, 10e9, 10 << 30, 11103 * mib, 11104 * mib, 12 << 30, 13663 * mib, 13664 * mib, 16 << 30, 20 << 30, 50e9,
+		8 << 30, 10e9, 10 << 30, 11231 * mib, 11232 * mib, 12 << 30, 13663 * mib, 13664 * mib, 16 << 30, 20 << 30, 50e9,
 	}
 }
 
@@ -120,6 +120,13 @@ func (c *modelCluster) create(t *testing.T, steps ...step) *modelCluster {
 		p := c.plan(missing)
 		for i, short := range names {
 			config := c.configureStream(missing[i], p)
+			if config.MaxBytes > c.storage.free && c.isStale && c.cannotList {
+				// Neither source reveals the other stores, so only the refusal does. The node then measures again.
+				c.isStale = false
+				p = c.plan(missing[i:])
+				config = c.configureStream(missing[i], p)
+			}
+
 			c.storage.free -= config.MaxBytes
 			if c.storage.free < 0 {
 				t.Fatalf("%s of %s does not fit with %d bytes after %v", short, c.Cluster, config.MaxBytes, c.sizes)
