@@ -16,6 +16,9 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
+// cautiousGuessDivisor turns the refused default size into a guess of the free storage that most small servers still have.
+const cautiousGuessDivisor = 4
+
 // createStreams creates the missing streams with their planned sizes.
 func (a *provisioner) createStreams(ctx context.Context, missing []jetstream.StreamConfig) error {
 	p, err := a.planStreams(ctx, missing)
@@ -104,7 +107,14 @@ func (a *provisioner) planAfterRefusal(ctx context.Context, missing []jetstream.
 		return p, err
 	}
 
-	guess := newSupply(max(reclaimed, refused-1), found.reserved, 0, found.hasNeighbors)
+	free := max(reclaimed, refused-1)
+	_, layout, isInLayout := wire.ParseStream(name)
+	if isInLayout && !layout.OnDemand && reclaimed == 0 && p.budget == 0 {
+		// Nothing is certain yet, and these streams cannot shrink later. Too high a guess would leave nothing for features.
+		free /= cautiousGuessDivisor
+	}
+
+	guess := newSupply(free, found.reserved, 0, found.hasNeighbors)
 	guess.isServer = true
 	p.budget = guess.budget
 	p.sizes = planSizes(found.claims, guess)
