@@ -65,6 +65,7 @@ func (d blockDir) checkStream(c *Copy, syncsAlways bool) {
 		mark = Mark{}
 	}
 	c.lastSeq = mark.LastSeq
+	c.burial = d.chooseBurial(config, syncsAlways, mark)
 	// A seal says more than a mark. A replicated stream is synced only before a snapshot, so its peers judge what it lacks.
 	if d.ledger.isSeal() || c.IsReplicated() {
 		mark = Mark{}

@@ -31,7 +31,14 @@ func must[T any](value T, err error) T {
 // useServer runs a plain nats-server in dir until use returns.
 func useServer(t testing.TB, dir, key string, use func(jetstream.JetStream)) {
 	t.Helper()
-	srv := must(server.NewServer(&server.Options{JetStream: true, StoreDir: dir, DontListen: true, NoSigs: true, JetStreamKey: key}))
+	useServerWith(&server.Options{StoreDir: dir, JetStreamKey: key}, use)
+}
+
+func useServerWith(options *server.Options, use func(jetstream.JetStream)) {
+	options.JetStream = true
+	options.DontListen = true
+	options.NoSigs = true
+	srv := must(server.NewServer(options))
 	srv.Start()
 	defer srv.WaitForShutdown()
 	defer srv.Shutdown()
@@ -163,8 +170,10 @@ func FuzzDecoders(f *testing.F) {
 	h := newHasher("S-1")
 	f.Add(h.encodeTombstone(7, 1))
 	f.Add([]byte{22, 2, 0, 0, 1, 1, 1, 2, 1, 1, 0, 0})
+	f.Add([]byte{indexMagic, indexVersion, 1, 9, 1, 2, 1, 2, 1, 1, 'a', 1, 1, 1, 1, 1, 9, 1, 0, 1, 0, 0, 0, 0})
 	f.Fuzz(func(t *testing.T, content []byte) {
 		_, _ = decodePosition(content)
+		parseIndex(content).excludes(1)
 		block{hasher: h, stored: content, records: content}.isTornAt(0)
 		if r, ok := h.parseRecord(content); ok && (r.size < minRecordSize || r.size > len(content)) {
 			t.Errorf("%+v", r)

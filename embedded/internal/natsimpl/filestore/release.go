@@ -29,6 +29,9 @@ func (d blockDir) prepareRecovery(c *Copy, isSealed bool) error {
 	if c.truncatedBlock > 0 {
 		errs = append(errs, d.decompressBlock(c.truncatedBlock))
 	}
+	if c.burial.limit > 0 {
+		errs = append(errs, d.buryOverwritten(d.readIndex(), c.burial))
+	}
 	if isSealed {
 		return errors.Join(errs...)
 	}
@@ -36,9 +39,9 @@ func (d blockDir) prepareRecovery(c *Copy, isSealed bool) error {
 	if c.Unfetched.Last > 0 {
 		errs = append(errs, durable.Remove(d.resolve(d.indexFile())))
 	}
-	// The truncation for an earlier replay has dropped the tombstones of expired messages, which therefore return. Without its
-	// cache, nats-server finds their times in the blocks, and expires them again.
-	if c.IsReplicated() {
+	// The truncation for an earlier replay has dropped the tombstones of expired messages, which therefore return, and so does an
+	// overwritten message without a proof. Without its cache, nats-server finds their times in the blocks, and expires them.
+	if c.IsReplicated() || c.burial.limit > 0 {
 		errs = append(errs, durable.Remove(d.resolve(d.dir+"/msgs/"+expiryName)))
 	}
 	// Sequence numbers are fencing tokens, and consumers would skip those that repeat.

@@ -47,8 +47,9 @@ type Copy struct {
 	lastSeq  uint64 // according to the ledger
 
 	// These fields tell Release what the recovery of nats-server would get wrong.
-	lacksLastSeq   bool // The record of lastSeq was deleted, and compaction has dropped it.
-	truncatedBlock int  // the compressed block in which the replay of the Raft log begins, or 0
+	lacksLastSeq   bool        // The record of lastSeq was deleted, and compaction has dropped it.
+	truncatedBlock int         // the compressed block in which the replay of the Raft log begins, or 0
+	burial         burialRules // the zero value if no overwritten message can return
 }
 
 // Range is an inclusive range of sequence numbers.

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/catga/catga-go/embedded/internal/durable"
 )
@@ -71,7 +70,8 @@ func (v salvage) salvageStream(lastSeq uint64) error {
 	if !v.knowsFormat() { // The recovery of nats-server decides what remains.
 		return os.CopyFS(filepath.Join(v.aside, v.dir), os.DirFS(v.resolve(v.dir)))
 	}
-	if _, err := v.readConfig(); err != nil {
+	config, err := v.readConfig()
+	if err != nil {
 		return v.moveAside(v.dir)
 	}
 	if !v.isConfigIntact() {
@@ -79,6 +79,7 @@ func (v salvage) salvageStream(lastSeq uint64) error {
 			return err
 		}
 	}
+	lastIndex := v.readIndex()
 	if err := v.moveAside(v.indexFile()); err != nil {
 		return err
 	}
@@ -91,6 +92,12 @@ func (v salvage) salvageStream(lastSeq uint64) error {
 		kept = max(kept, last)
 		if lostTail {
 			lastSeq = max(lastSeq, kept+1)
+		}
+	}
+	if limit := findEvictionLimit(config); limit > 0 {
+		rules := burialRules{limit: limit, mayLackWrites: true, isReplicated: config.Replicas > 1}
+		if err := v.buryOverwritten(lastIndex, rules); err != nil {
+			return err
 		}
 	}
 	for _, consumer := range v.listNames(v.dir + "/obs") {
@@ -108,18 +115,6 @@ func (s *Store) SkipUnfetched(c *Copy) error {
 	defer s.dropBuffers()
 	c.Gaps = append(c.Gaps, c.Unfetched)
 	return s.streamDir(c.Name).advanceTo(c.Unfetched.Last)
-}
-
-// advanceTo adds a block that makes the stream continue after seq. nats-server encrypts it if necessary.
-func (d blockDir) advanceTo(seq uint64) error {
-	next := slices.Max(append(d.listBlocks(), 0)) + 1
-	for d.exists(d.keyFile(next)) { // It belongs to a lost block.
-		next++
-	}
-	if err := os.MkdirAll(d.resolve(d.dir+"/msgs"), 0o700); err != nil {
-		return err
-	}
-	return durable.WriteFile(d.resolve(d.blockFile(next)), d.blockHasher(next).encodeTombstone(seq, time.Now().UnixNano()))
 }
 
 // salvageBlock removes the bad records from a block, and returns the highest sequence number of the others.

@@ -46,7 +46,7 @@ type Store struct {
 	decrypted []byte
 }
 
-// New returns the store in a directory. Its files may be encrypted with any of the keys.
+// New returns the store in a directory. Its files may be encrypted with any of the keys, of which the first is current.
 func New(root string, keys ...string) *Store {
 	return &Store{root: root, keys: keys, support: natsimpl.LinkedSupport()}
 }

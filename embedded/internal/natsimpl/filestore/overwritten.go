@@ -1,0 +1,131 @@
+package filestore
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/catga/catga-go/embedded/internal/durable"
+)
+
+// nats-server writes no tombstone for a message that the limit per subject removes. Only its index records that, and after a
+// crash it rebuilds the stream from the blocks instead. It then keeps the latest messages of each subject that have no
+// tombstone, so an overwritten value returns if its successor has been deleted or has expired. This file writes the missing
+// tombstones first, and history.go decides which those are.
+
+// tombstonesPerBlock keeps a block of tombstones at 3 MB, which is smaller than a usual block of messages.
+const tombstonesPerBlock = 100_000
+
+// findEvictionLimit returns the number of messages beyond which a subject loses its oldest, or 0 if there is none.
+func findEvictionLimit(config server.FileStreamInfo) int {
+	if config.DiscardNewPer {
+		return 0
+	}
+	return int(max(config.MaxMsgsPer, 0))
+}
+
+// chooseBurial returns the rules for the missing tombstones of a stream, or the zero value if it needs none.
+func (d blockDir) chooseBurial(config server.FileStreamInfo, syncsAlways bool, mark Mark) burialRules {
+	limit := findEvictionLimit(config)
+	isReplicated := config.Replicas > 1
+	replaysLog := isReplicated && syncsAlways // The snapshot lists the removed messages, and the log repeats later removals.
+	if limit == 0 || replaysLog {
+		return burialRules{}
+	}
+
+	// nats-server discards the index when it encrypts a stream with a new key, so it then rebuilds the stream after a clean stop too.
+	if d.ledger.isSeal() && d.exists(d.indexFile()) && !d.awaitsEncryption() {
+		return burialRules{}
+	}
+
+	wasLazy := !syncsAlways || mark.IsLazy || config.PersistMode == server.AsyncPersistMode
+	hasAllWrites := d.ledger.isSeal() || !wasLazy
+	return burialRules{limit: limit, mayLackWrites: !hasAllWrites, isReplicated: isReplicated}
+}
+
+// buryOverwritten adds blocks with the missing tombstones. Each is written atomically and changes no conclusion about the
+// other messages, so the next start completes an interrupted call.
+func (d blockDir) buryOverwritten(index streamIndex, rules burialRules) error {
+	h, err := d.readHistory(index)
+	if err != nil {
+		return err
+	}
+
+	plan := h.planBurial(rules)
+	if len(plan.tombstones) > 0 {
+		if err := d.syncBlocks(); err != nil {
+			return err
+		}
+	}
+	for part := range slices.Chunk(plan.tombstones, tombstonesPerBlock) {
+		if err := d.appendTombstones(part, plan.time); err != nil {
+			return err
+		}
+	}
+
+	if plan.dropsIndex {
+		return durable.Remove(d.resolve(d.indexFile()))
+	}
+	return nil
+}
+
+// syncBlocks keeps a power failure from losing a message that a killed server has left in the page cache, after its
+// predecessor has received a tombstone.
+func (d blockDir) syncBlocks() error {
+	var files []string
+	for _, index := range d.listBlocks() {
+		files = append(files, d.blockFile(index), d.keyFile(index))
+	}
+	return d.syncFiles(files)
+}
+
+// readHistory reads each block up to its first bad record, like nats-server.
+func (d blockDir) readHistory(index streamIndex) (*history, error) {
+	h := newHistory(index)
+	for _, number := range d.listBlocks() {
+		b, err := d.loadBlock(number)
+		if errors.Is(err, errEmptyKey) { // A power failure has torn the block, and nats-server drops it.
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+
+		rest := b.records
+		for r, ok := b.parseRecord(rest); ok; r, ok = b.parseRecord(rest) {
+			h.add(r)
+			rest = rest[r.size:]
+		}
+	}
+	return h, nil
+}
+
+// advanceTo adds a block that makes the stream continue after seq.
+func (d blockDir) advanceTo(seq uint64) error {
+	return d.appendTombstones([]uint64{seq}, time.Now().UnixNano())
+}
+
+// appendTombstones adds a block of tombstones to the stream.
+func (d blockDir) appendTombstones(seqs []uint64, unixNano int64) error {
+	next := slices.Max(append(d.listBlocks(), 0)) + 1
+	for d.exists(d.keyFile(next)) { // It belongs to a lost block.
+		next++
+	}
+	if err := os.MkdirAll(d.resolve(d.dir+"/msgs"), 0o700); err != nil {
+		return err
+	}
+
+	key, err := d.createBlockKey(next)
+	if err != nil {
+		return err
+	}
+
+	b := block{hasher: d.blockHasher(next), key: key}
+	for _, seq := range seqs {
+		b.records = append(b.records, b.encodeTombstone(seq, unixNano)...)
+	}
+	return durable.WriteFile(d.resolve(d.blockFile(next)), b.encode(b.records))
+}
