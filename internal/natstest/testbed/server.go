@@ -24,7 +24,7 @@ type Config struct {
 }
 
 // Server is a nats-server without a listener, together with the links of its clients. Its methods are safe for
-// concurrent use, except that Stop, Resume and Close must not overlap.
+// concurrent use, except that Stop, Crash, Resume and Close must not overlap.
 type Server struct {
 	*network
 	cfg     Config
@@ -71,6 +71,30 @@ func (s *Server) Stop() error {
 	}
 	s.shutDown()
 	return nil
+}
+
+// Crash is like [Server.Stop], but nothing that the server writes during its shutdown has any effect.
+func (s *Server) Crash() error {
+	if s.cfg.Dir == "" {
+		return ErrInMemory
+	}
+
+	s.setReachable(false)
+	for _, l := range s.listLinks() {
+		l.closeServerEnds()
+	}
+	return discardWrites(s.cfg.Dir, s.shutDown)
+}
+
+// discardWrites calls shutDown, and then returns dir to the state that it had before. The copy is atomic on the patched
+// runtime, which has one thread and does not switch goroutines at a system call. On another one, the server must be idle.
+func discardWrites(dir string, shutDown func()) error {
+	image := dir + ".crashed"
+	if err := os.CopyFS(image, os.DirFS(dir)); err != nil {
+		return err
+	}
+	shutDown()
+	return errors.Join(os.RemoveAll(dir), os.Rename(image, dir))
 }
 
 // Resume starts a stopped server again, which recovers its streams from the disk.
