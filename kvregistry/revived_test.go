@@ -120,3 +120,27 @@ func TestNodeRemovesItsRevivedRecord(t *testing.T) {
 		}
 	})
 }
+
+func TestForgottenNodeStaysForgottenAfterACrash(t *testing.T) {
+	natstest.Heavy(t)
+	runSiteOnDisk(t, func(s site) {
+		a := s.join(Config{Node: "a"})
+		gone := s.join(Config{Node: "gone", Forget: time.Minute})
+		if err := gone.Leave(s.t.Context()); err != nil {
+			s.t.Fatal(err)
+		}
+		time.Sleep(15 * time.Minute) // Its record and its heartbeat expire, and so do their markers.
+
+		s.join(Config{Node: "b"}) // Its writes outdate the indexes of the server.
+		s.crashServer()
+		time.Sleep(5 * time.Second) // The nodes reconnect.
+
+		if m, isListed := s.join(Config{Node: "c"}).View().Member("gone"); isListed {
+			s.t.Errorf("a new node lists the forgotten one as %+v, want it absent", m)
+		}
+		if record, err := (internals{a.Registry}).ReadRecord(s.t.Context(), "gone"); err != nil || record.IsPresent {
+			s.t.Errorf("ReadRecord() = %+v, %v, want an absent node", record, err)
+		}
+		s.join(Config{Node: "gone"})
+	})
+}
