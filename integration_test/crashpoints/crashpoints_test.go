@@ -55,11 +55,12 @@ type state struct {
 	number       int
 	after        change
 	files        tree
+	steps        []step
 	acknowledged int // a number of steps
 }
 
 // interrupted returns the step that was running. The last one continues in the background after its acknowledgment.
-func (s state) interrupted() step { return steps[min(s.acknowledged, len(steps)-1)] }
+func (s state) interrupted() step { return s.steps[min(s.acknowledged, len(s.steps)-1)] }
 
 // describe names the kind of a crash point, and is the same in every run.
 func (s state) describe() string {
@@ -106,8 +107,8 @@ func captureStates(t *testing.T, s setup) (states []state) {
 	traceChanges(t, natstest.Role(s), s.Root, func(c change, files tree) {
 		acknowledged := len(files[progressFile].content)
 		isRelevant := isWithin(c.paths[0], victim) || c.paths[0] == progressFile
-		if isRelevant && acknowledged <= len(steps) {
-			all = append(all, state{len(all), c, maps.Clone(files), acknowledged})
+		if isRelevant && acknowledged <= len(s.listSteps()) {
+			all = append(all, state{len(all), c, maps.Clone(files), s.listSteps(), acknowledged})
 		}
 	})
 
@@ -139,6 +140,9 @@ func selectSample(states []state, s setup) (sample []state) {
 	pattern := regexp.MustCompile(`:(create:(_test_|meta.sum)|(rename|remove):(meta|msgs|N.key|N.blk))`)
 	if s.Servers > 1 {
 		pattern = regexp.MustCompile(`^(join|create|resize|delete).*:(rename|remove):meta.inf`)
+	}
+	if s.Overwrites {
+		pattern = regexp.MustCompile(`^recover:.*:N.(key|blk)`)
 	}
 
 	seen := map[string]bool{}

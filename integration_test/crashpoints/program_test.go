@@ -31,10 +31,18 @@ const (
 
 // setup describes the servers of a program.
 type setup struct {
-	Root      string // It has the directory of each server.
-	Servers   int
-	Key       string
-	PeerAddrs []string
+	Root       string // It has the directory of each server.
+	Servers    int
+	Key        string
+	PeerAddrs  []string
+	Overwrites bool // The program has overwriteSteps instead of lifecycleSteps.
+}
+
+func (s setup) listSteps() []step {
+	if s.Overwrites {
+		return overwriteSteps
+	}
+	return lifecycleSteps
 }
 
 // program runs all servers in one process, so that a state has the directories of the victim's peers at the same instant.
@@ -62,7 +70,7 @@ type step struct {
 	want content
 }
 
-var steps = []step{
+var lifecycleSteps = []step{
 	{"start", (*program).start, content{}},
 	{"join", (*program).join, content{}},
 	{"create", setMaxBytes(1 << 20), content{1 << 20, "", 0, 0}},
@@ -87,7 +95,7 @@ func runSteps(s setup) error {
 	defer progress.Close()
 
 	p := &program{setup: s, log: slog.New(slog.DiscardHandler)}
-	for _, next := range steps {
+	for _, next := range s.listSteps() {
 		if err := next.run(p, ctx); err != nil {
 			return fmt.Errorf("%s: %w", next.name, err)
 		}

@@ -5,10 +5,12 @@ package crashpoints
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -17,7 +19,7 @@ import (
 func (p *program) recoverFrom(ctx context.Context, crashed state) error {
 	var acknowledged content
 	if crashed.acknowledged > 0 {
-		acknowledged = steps[crashed.acknowledged-1].want
+		acknowledged = crashed.steps[crashed.acknowledged-1].want
 	}
 	interrupted := crashed.interrupted()
 
@@ -77,8 +79,11 @@ func (p *program) readContent(ctx context.Context) (content, error) {
 
 	info := stream.CachedInfo()
 	got := content{maxBytes: info.Config.MaxBytes, lastSeq: info.State.LastSeq, consumers: info.State.Consumers}
-	for n := range info.State.Msgs {
-		m, err := stream.GetMsg(ctx, info.State.FirstSeq+n)
+	for seq := info.State.FirstSeq; info.State.Msgs > 0 && seq <= info.State.LastSeq; seq++ {
+		m, err := stream.GetMsg(ctx, seq)
+		if errors.Is(err, jetstream.ErrMsgNotFound) {
+			continue
+		}
 		if err != nil {
 			return content{}, err
 		}

@@ -30,7 +30,7 @@ func TestPeerIsAdmittedAfterItsAdditionWasInterrupted(t *testing.T) {
 	for range 8 {
 		s := setup{Servers: 3, PeerAddrs: natstest.Addrs(t, 3)}
 		starts.Go(func() {
-			t.Run("start", func(t *testing.T) { testState(t, s, state{files: files}) })
+			t.Run("start", func(t *testing.T) { testState(t, s, state{files: files, steps: s.listSteps()}) })
 		})
 	}
 	starts.Wait()
