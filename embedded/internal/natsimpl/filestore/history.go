@@ -63,6 +63,8 @@ type burialPlan struct {
 	// dropsIndex says that a value has outlived its lost successor. It is current again, so the index must not testify
 	// against it after another crash.
 	dropsIndex bool
+	// lostEnd is the last sequence number of a dropped index, if the blocks end before it. It must not be issued again.
+	lostEnd uint64
 }
 
 func (h *history) planBurial(rules burialRules) (plan burialPlan) {
@@ -70,7 +72,8 @@ func (h *history) planBurial(rules burialRules) (plan burialPlan) {
 		return plan
 	}
 
-	mayLackWrites := rules.mayLackWrites || h.index.last.seq > h.last.seq
+	isIndexAhead := h.index.last.seq > h.last.seq
+	mayLackWrites := rules.mayLackWrites || isIndexAhead
 	for subject, seqs := range h.subjects {
 		removed := h.findRemoved(seqs, rules.limit)
 
@@ -84,18 +87,15 @@ func (h *history) planBurial(rules burialRules) (plan burialPlan) {
 	}
 	slices.Sort(plan.tombstones)
 
-	// Without the index, only a tombstone keeps sequence numbers from repeating. A replica fetches the lost messages instead.
-	last := h.last
-	if plan.dropsIndex && !rules.isReplicated && h.index.last.seq > last.seq {
-		last = h.index.last
-	}
-	plan.time = last.time
-
 	// A stream without messages continues after the highest tombstone of its last block, which must not be an early one.
-	addsBlock := len(plan.tombstones) > 0 || last != h.last
-	isLastDeleted := last.seq > h.lastMessage || h.tombstones.Exists(last.seq)
-	if addsBlock && isLastDeleted {
-		plan.tombstones = append(plan.tombstones, last.seq)
+	isLastDeleted := h.last.seq > h.lastMessage || h.tombstones.Exists(h.last.seq)
+	if len(plan.tombstones) > 0 && isLastDeleted {
+		plan.tombstones = append(plan.tombstones, h.last.seq)
+	}
+	plan.time = h.last.time
+
+	if plan.dropsIndex && isIndexAhead && !rules.isReplicated { // A replica fetches the lost messages instead.
+		plan.lostEnd = h.index.last.seq
 	}
 	return plan
 }

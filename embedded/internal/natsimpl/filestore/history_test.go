@@ -45,6 +45,7 @@ func TestPlanBurial(t *testing.T) {
 		rules      burialRules
 		want       []uint64
 		dropsIndex bool
+		lostEnd    uint64
 	}{
 		"nothing overwritten":         {records: "a1 b2 -2", rules: synced},
 		"live successor":              {records: "a1 b2 a3", rules: lazy, want: []uint64{1}},
@@ -55,7 +56,7 @@ func TestPlanBurial(t *testing.T) {
 		"key deleted before index":    {records: "a1 b3", index: makeIndex(3, "b3"), rules: lazy, want: []uint64{1}},
 		"key deleted after index":     {records: "a1 b3", index: makeIndex(3, "a2 b3"), rules: synced, want: []uint64{1}},
 		"successor may be lost":       {records: "a1 a2 b4", index: makeIndex(4, "a3 b4"), rules: lazy, want: []uint64{1}, dropsIndex: true},
-		"lost end":                    {records: "a1 b2", index: makeIndex(4, "b2 a4"), rules: synced, want: []uint64{4}, dropsIndex: true},
+		"lost end":                    {records: "a1 b2", index: makeIndex(4, "b2 a4"), rules: synced, dropsIndex: true, lostEnd: 4},
 		"lost end of a replica":       {records: "a1 b2", index: makeIndex(4, "b2 a4"), rules: replica, dropsIndex: true},
 		"numbers issued again":        {records: "b1 a2 c3", index: older, rules: replica},
 		"numbers repeat in blocks":    {records: "a1 a2 b1", rules: replica},
@@ -70,8 +71,17 @@ func TestPlanBurial(t *testing.T) {
 		}
 
 		got := h.planBurial(c.rules)
-		if !slices.Equal(got.tombstones, c.want) || got.dropsIndex != c.dropsIndex {
-			t.Errorf("%s: planBurial() = %+v, want the tombstones %v and dropsIndex %v", name, got, c.want, c.dropsIndex)
+		if !slices.Equal(got.tombstones, c.want) || got.dropsIndex != c.dropsIndex || got.lostEnd != c.lostEnd {
+			t.Errorf("%s: planBurial() = %+v, want the tombstones %v, dropsIndex %v and lostEnd %d",
+				name, got, c.want, c.dropsIndex, c.lostEnd)
+		}
+
+		// A kill can come after the tombstones and before the removal of the index.
+		for _, seq := range got.tombstones {
+			h.add(record{stamp: stamp{seq, got.time}, isTombstone: true})
+		}
+		if again := h.planBurial(c.rules); len(again.tombstones) > 0 || again.dropsIndex != got.dropsIndex {
+			t.Errorf("%s: a second planBurial() = %+v, want no tombstones and dropsIndex %v", name, again, got.dropsIndex)
 		}
 	}
 }

@@ -67,7 +67,14 @@ func (d blockDir) buryOverwritten(index streamIndex, rules burialRules) error {
 	}
 
 	if plan.dropsIndex {
-		return durable.Remove(d.resolve(d.indexFile()))
+		if err := durable.Remove(d.resolve(d.indexFile())); err != nil {
+			return err
+		}
+	}
+
+	// This comes last. Beside the index, this tombstone would make the next start take the lost messages for deleted ones.
+	if plan.lostEnd > 0 {
+		return d.advanceTo(plan.lostEnd)
 	}
 	return nil
 }
