@@ -132,7 +132,8 @@ var (
 		`github\.com/(nats-io|cenkalti)/|golang\.org/x/sys/|fmt\.Print|` +
 		`time\.(Now|Since|Until|Sleep|After|AfterFunc|NewTimer|NewTicker|Tick|Timer\).*|Ticker\).*)$)`)
 	// harmless matches those among them that only compute.
-	harmless = regexp.MustCompile(`nats\.go\.(Header\)|NewMsg$)|^net\.(SplitHostPort|JoinHostPort|ParseIP)$|^net/http\.StatusText$|backoff/v4\.Permanent$`)
+	harmless = regexp.MustCompile(`nats\.go\.(Header\)|NewMsg$)|^net\.(SplitHostPort|JoinHostPort|ParseIP)$|^net/http\.StatusText$|` +
+		`backoff/v4\.Permanent$|server/avl\.`)
 )
 
 func hasEffect(f *types.Func) bool {
