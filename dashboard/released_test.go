@@ -113,6 +113,7 @@ func recordManagementRoutes(t *testing.T, facts releasetest.Facts) {
 		"GET /api/v1/queued/count?lane=org", "GET /api/v1/queued?group=billing", "GET /api/v1/jobs/count",
 		"GET /api/v1/jobs?waits_for=any", "GET /api/v1/job?id=booked", "GET /api/v1/job?id=undoing", "GET /api/v1/job?id=undone",
 		"GET /api/v1/findings", "GET /api/v1/jobs?status=undoing", "GET /api/v1/owners",
+		"GET /api/v1/presence", "GET /api/v1/presence/users?prefix=a&limit=1", "GET /readonly/api/v1/presence/users",
 
 		"GET /api/v1/job?id=nothing", "GET /readonly/api/v1/job?id=done", "GET /api/v1/jobs?nonsense=1",
 		"GET /readonly/api/v1/queued?key=k", "GET /api/v1/dead/999", `POST /api/v1/job/retry {"id":"done"}`,
@@ -121,7 +122,7 @@ func recordManagementRoutes(t *testing.T, facts releasetest.Facts) {
 		`POST /api/v1/schedules/trigger {"name":"nothing"}`, `POST /api/v1/streams/events {"max_age_ms":1}`,
 		`POST /readonly/api/v1/queued/drop {"ref":"READY"}`, `POST /api/v1/job/retry {"id":"done","children":true}`,
 		`POST /api/v1/job/signal {"id":"booked","name":"paid","value":17,"check":true}`,
-		"GET /readonly/api/v1/findings", `POST /api/v1/nodes/a/retire {"mail":"reroute"}`,
+		"GET /readonly/api/v1/findings", `POST /api/v1/nodes/a/retire {"mail":"reroute"}`, "GET /api/v1/presence/nothing",
 
 		`POST /api/v1/job/skip-undo {"id":"undoing","name":"release"}`,
 		`POST /api/v1/queued/dead-letter {"ref":"EVENT"}`,

@@ -159,7 +159,7 @@ func TestReleasedOutputAndExitCodes(t *testing.T) {
 	record("refused", "jobs skip-undo done --yes", "jobs --status nonsense", "retire a --mail reroute --yes")
 	record("inspecting", "owners", "owners --spread scrape --key site", "backup SECOND", "restore SECOND --check")
 	record("refused", "owners --spread scrape", "owners --spread nothing --key site", "restore MISSING --check")
-	record("inspecting", "presence users", "presence users a", "presence nothing")
+	record("inspecting", "presence", "presence users", "presence users a", "presence nothing")
 	record("refused", "presence *")
 	record("managing", "jobs skip-undo undoing --yes")
 	record("managing", "jobs push booked bag 2 --unique two", "queue dead-letter EVENT")

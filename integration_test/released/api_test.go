@@ -33,6 +33,7 @@ func TestProgramsCompile(t *testing.T) {
 		releasetest.Seventh: third,
 		releasetest.Eighth:  third,
 		releasetest.Ninth:   ninth,
+		releasetest.Tenth:   ninth,
 	}
 	forEachRelease(t, firstAPI, func(t *testing.T, release *version) {
 		dirs := public[release.commit]

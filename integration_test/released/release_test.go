@@ -46,7 +46,8 @@ var (
 	seventh  = newVersion(releasetest.Seventh, seventhAPI, currentDeps)
 	eighth   = newVersion(releasetest.Eighth, eighthAPI, currentDeps)
 	ninth    = newVersion(releasetest.Ninth, ninthAPI, currentDeps)
-	releases = []*version{first, second, third, fourth, fifth, sixth, seventh, eighth, ninth}
+	tenth    = newVersion(releasetest.Tenth, ninthAPI, currentDeps)
+	releases = []*version{first, second, third, fourth, fifth, sixth, seventh, eighth, ninth, tenth}
 	// previous is the only release with which a cluster may be mixed.
 	previous = releases[len(releases)-1]
 )

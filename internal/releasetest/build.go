@@ -23,11 +23,12 @@ const (
 	Seventh = "677deb73" // adds leases, lifelines and the baselines of spreads
 	Eighth  = "298907ed" // adds named peers, fair locks, paired lifelines and the election timeout of 1 s
 	Ninth   = "33c9401d" // adds the package presence, prefixes of state, old tokens and the election timeout of 1.5 s
+	Tenth   = "f97b8685" // adds the eviction of departed nodes, flow control of presence, and its lists for operators
 )
 
 // Previous is the latest release. Only its nodes must work beside those of the working tree, in a rolling update or a
 // rollback. The programs and the stored data of every release must keep working.
-const Previous = Ninth
+const Previous = Tenth
 
 // Module is the path of the root module.
 const Module = "github.com/catga/catga-go"
