@@ -136,12 +136,14 @@ func wantNoLeaders(t *testing.T, s *Server) (stop func()) {
 	}
 }
 
-// In these clusters of five, s0 and s1 keep the metadata available, and the streams are on s2, s3 and s4.
+// In these clusters of six, s0, s1 and s5 confirm the leader of the metadata, and the streams are on s2, s3 and s4.
 func TestEmptyServersWaitForTheSurvivor(t *testing.T) {
 	for _, name := range []string{"two are empty", "two are empty and may restore", "one has missed the creation"} {
 		t.Run(name, func(t *testing.T) {
-			cfgs := replaceableConfigs(t, 5)
-			cfgs[0].MaxStore, cfgs[1].MaxStore = tinyStore, tinyStore
+			cfgs := replaceableConfigs(t, 6)
+			for _, n := range []int{0, 1, 5} {
+				cfgs[n].MaxStore = tinyStore
+			}
 			stalled, resume := context.WithCancel(t.Context())
 			end := 5
 			if name == "one has missed the creation" {

@@ -24,7 +24,7 @@ const verifiedVersions = "2.15.3 2.15.4"
 //
 //	Hook       Check                                              If it fails
 //	natsraft   unless Verified, an election of two scratch        Clustered servers warn. One that lacks Raft logs
-//	(votes)    servers at each start of a clustered server        refuses to join a cluster that may have data.
+//	(guard)    servers at each start of a clustered server        refuses to join a cluster that may have data.
 //	natsraft   none, because it uses only the public API          Nothing is logged. A former leader catches up
 //	(rollback)                                                    as slowly as with a stock server.
 //	isolation  the private fields at each withdrawal and, unless  The server stays in its cluster, and logs the

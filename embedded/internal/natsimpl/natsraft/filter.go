@@ -1,6 +1,10 @@
 package natsraft
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
 
 // nats-server has no hook for elections, but it passes a pointer to each vote request and response to its logger, on the
 // goroutine that handles the message next. A version with other texts or fields leaves the messages unchanged, which
@@ -9,19 +13,36 @@ const (
 	raftPrefix     = "RAFT ["
 	requestSuffix  = "] Received a voteRequest %+v"
 	responseSuffix = "] Received a voteResponse %+v"
+	// A group logs its start before it handles any message.
+	startSuffix = "] Started (cluster size %d, quorum %d)"
 )
 
-// FilterVote takes the arguments of server.Logger.Debugf, and voids a message that could elect an incomplete replica.
-func (g *VoteGuard) FilterVote(format string, args []any) { g.voidVote(format, args) }
+// Filter takes the arguments of the guarded server's Logger.Debugf. It voids the messages that could elect an incomplete
+// replica, and those of a leader that may have been deposed.
+func (g *VoteGuard) Filter(srv *server.Server, format string, args []any) {
+	if group, ok := parseGroup(format, startSuffix); ok && g.IsRecovering(group) {
+		filterEntries(srv, group, g)
+	}
+	g.voidVote(format, args)
+}
+
+// parseGroup returns the group of a debug message, if that has the given suffix.
+func parseGroup(format, suffix string) (group string, ok bool) {
+	if !strings.HasPrefix(format, raftPrefix) {
+		return "", false
+	}
+	_, text, _ := strings.Cut(format, " - ") // The ID of the server precedes the group.
+	return strings.CutSuffix(text, suffix)
+}
 
 func (g *VoteGuard) voidVote(format string, args []any) (isVoided bool) {
 	if !strings.HasPrefix(format, raftPrefix) || len(args) != 1 {
 		return false
 	}
-	_, text, _ := strings.Cut(format, " - ") // The ID of the server precedes the group.
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if group, ok := strings.CutSuffix(text, requestSuffix); ok {
+	if group, ok := parseGroup(format, requestSuffix); ok {
 		term := findField[uint64](args[0], "term")
 		lastTerm := findField[uint64](args[0], "lastTerm")
 		lastIndex := findField[uint64](args[0], "lastIndex")
@@ -30,7 +51,7 @@ func (g *VoteGuard) voidVote(format string, args []any) (isVoided bool) {
 			isVoided = true
 		}
 	}
-	if group, ok := strings.CutSuffix(text, responseSuffix); ok {
+	if group, ok := parseGroup(format, responseSuffix); ok {
 		if granted := findField[bool](args[0], "granted"); granted != nil && !g.supports(group, endOf(g.own[group])) {
 			isVoided = *granted
 			*granted = false

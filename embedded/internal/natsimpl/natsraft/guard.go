@@ -11,8 +11,8 @@ import (
 	"github.com/catga/catga-go/embedded/internal/natsimpl"
 )
 
-// VoteGuard restricts the elections of one server. Pass it the server's debug messages from its start on, and call Report for
-// the other servers and then Advance, until that returns true. Its methods are safe for concurrent use.
+// VoteGuard restricts which candidates and leaders one server supports. Pass it the server's debug messages from its start on,
+// and call Report for the other servers and then Advance, until that returns true. Its methods are safe for concurrent use.
 type VoteGuard struct {
 	intact []string
 
@@ -128,6 +128,13 @@ func (g *VoteGuard) supportsForMetadata(candidate position) bool {
 	return (isListed || f.hasLeader) && f.admits(candidate)
 }
 
+// follows reports whether the server may answer the leader of a term, and thereby count toward its quorum.
+func (g *VoteGuard) follows(group string, term uint64) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return !g.restricts(group) || g.findFloor(group).admitsLeader(term)
+}
+
 // IsRecovering reports whether the server may still lack a part of a group that it has lost.
 func (g *VoteGuard) IsRecovering(group string) bool {
 	g.mu.Lock()
@@ -147,7 +154,7 @@ func (g *VoteGuard) ListRecovered() (groups []string) {
 	return groups
 }
 
-// ListMissingServers returns the sorted names of the servers that a group without a leader is waiting for.
+// ListMissingServers returns the sorted names of the servers that a group without a confirmed leader is waiting for.
 func (g *VoteGuard) ListMissingServers() (names []string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -19,7 +19,9 @@ type (
 func follower(id string, term, index uint64) server.RaftzGroup {
 	peers := map[string]server.RaftzGroupPeer{"a": {}, "b": {}, "me": {}}
 	delete(peers, id)
-	return server.RaftzGroup{ID: id, PTerm: term, PIndex: index, Committed: index, Applied: index, Peers: peers}
+	return server.RaftzGroup{
+		ID: id, Term: term, PTerm: term, PIndex: index, Committed: index, Applied: index, Peers: peers, Size: 3, QuorumNeeded: 2,
+	}
 }
 
 func leader(id string, term, index uint64) server.RaftzGroup {
@@ -30,13 +32,13 @@ func leader(id string, term, index uint64) server.RaftzGroup {
 
 func hearsCandidate(g *VoteGuard, group string, term, index uint64) bool {
 	request := &voteRequest{term: 9, lastTerm: term, lastIndex: index}
-	g.FilterVote("RAFT [me - "+group+requestSuffix, []any{request})
+	g.Filter(nil, "RAFT [me - "+group+requestSuffix, []any{request})
 	return request.term == 9
 }
 
 func countsVotes(g *VoteGuard, group string) bool {
 	response := &voteResponse{granted: true}
-	g.FilterVote("RAFT [me - "+group+responseSuffix, []any{response})
+	g.Filter(nil, "RAFT [me - "+group+responseSuffix, []any{response})
 	return response.granted
 }
 
@@ -56,11 +58,12 @@ func TestGuardOfAStream(t *testing.T) {
 		"the survivor is down":     {own: empty, reports: replicas{emptyPeer}, missing: []string{"a"}},
 		"a better log may be down": {own: empty, reports: replicas{survivor}, missing: []string{"b"}},
 		"all have reported":        {own: empty, reports: replicas{survivor, emptyPeer}},
-		"a leader is enough":       {own: empty, reports: replicas{leader("a", 2, 50)}},
+		"a successor may be down":  {own: empty, reports: replicas{leader("a", 2, 50)}, missing: []string{"b"}},
 		"the quorum was forced":    {own: empty, reports: replicas{survivor}, removed: "b"},
 		"two partial logs":         {own: follower("me", 2, 49), reports: replicas{survivor, follower("b", 2, 49)}},
 		"a deposed leader":         {own: follower("me", 1, 70), reports: replicas{survivor, leader("b", 1, 70)}},
 		"only the snapshot":        {own: fetching, reports: replicas{leader("a", 2, 50)}, mayLead: true},
+		"a confirmed leader":       {own: empty, reports: replicas{leader("a", 2, 50), follower("b", 2, 40)}},
 		"a busy group": {
 			own: follower("me", 2, 50), reports: replicas{leader("a", 2, 50), leader("a", 2, 90), follower("b", 2, 90)},
 			mayLead: true, isRefilled: true,
@@ -76,6 +79,8 @@ func TestGuardOfAStream(t *testing.T) {
 			for _, r := range c.reports {
 				g.Report(Groups{"S": r})
 			}
+			g.Report(Groups{natsimpl.MetaGroup: follower("a", 1, 5)})
+			g.Report(Groups{natsimpl.MetaGroup: follower("b", 1, 5)})
 			meta := leader("me", 1, 5)
 			delete(meta.Peers, c.removed)
 			if got := g.release(Groups{natsimpl.MetaGroup: meta, "S": c.own}, 5); got != c.isRefilled {
@@ -106,6 +111,7 @@ func TestGuardWithoutMetadata(t *testing.T) {
 		t.Error("a new cluster cannot elect a leader")
 	}
 	g.Report(Groups{natsimpl.MetaGroup: leader("a", 1, 5)})
+	g.Report(Groups{natsimpl.MetaGroup: follower("b", 1, 5)})
 	if hearsCandidate(g, natsimpl.MetaGroup, 0, 0) || countsVotes(g, natsimpl.MetaGroup) || !hearsCandidate(g, natsimpl.MetaGroup, 1, 5) {
 		t.Error("the survivor is not the only candidate for the metadata")
 	}
@@ -140,6 +146,63 @@ func TestPartialMetadataWaitsForMissingServers(t *testing.T) {
 		g.release(Groups{meta: follower("me", min(c.ownIndex, 1), c.ownIndex)}, c.ownIndex)
 		if got := hearsCandidate(g, meta, 1, 3); got != c.mayVote {
 			t.Errorf("%s: votes: %v", name, got)
+		}
+	}
+}
+
+func TestGuardFollowsOnlyAConfirmedLeader(t *testing.T) {
+	type replicas = []server.RaftzGroup
+	withTerm := func(r server.RaftzGroup, term uint64) server.RaftzGroup {
+		r.Term = term
+		return r
+	}
+	ofFive := func(r server.RaftzGroup) server.RaftzGroup {
+		r.Peers = map[string]server.RaftzGroupPeer{"a": {}, "b": {}, "c": {}, "d": {}, "me": {}}
+		delete(r.Peers, r.ID)
+		r.Size = 5
+		r.QuorumNeeded = 3
+		return r
+	}
+	head := leader("a", 2, 50)
+	forced := leader("a", 2, 50)
+	forced.QuorumNeeded = 1
+	withoutPeers := follower("b", 0, 0)
+	withoutPeers.Peers = nil
+
+	for name, c := range map[string]struct {
+		reports replicas
+		want    bool // whether it follows the leader of term 2
+	}{
+		"nobody has reported":        {},
+		"only the leader":            {reports: replicas{head, follower("me", 0, 0)}},
+		"both others":                {reports: replicas{head, follower("b", 2, 40)}, want: true},
+		"a successor":                {reports: replicas{head, leader("b", 3, 41)}},
+		"a candidate with lost vote": {reports: replicas{head, withTerm(follower("b", 2, 50), 3)}},
+		"a later campaign":           {reports: replicas{head, follower("b", 2, 50), withTerm(follower("b", 2, 50), 9)}, want: true},
+		"its own partial log":        {reports: replicas{head, follower("me", 2, 10)}, want: true},
+		"a forced quorum":            {reports: replicas{forced}, want: true},
+		"a new group":                {reports: replicas{follower("a", 0, 0), follower("b", 0, 0), follower("me", 0, 0)}, want: true},
+		"unknown peers":              {reports: replicas{withoutPeers}},
+		"three of five": {
+			reports: replicas{ofFive(head), ofFive(follower("b", 2, 50)), ofFive(follower("c", 2, 50))},
+			want:    true,
+		},
+		"three of five with an empty one": {
+			reports: replicas{ofFive(head), ofFive(follower("b", 2, 50)), ofFive(follower("c", 0, 0))},
+		},
+	} {
+		g := NewVoteGuard([]string{"intact"})
+		for _, r := range c.reports {
+			g.Report(Groups{"S": r})
+		}
+		if got := g.follows("S", 2); got != c.want {
+			t.Errorf("%s: follows() = %v, want %v", name, got, c.want)
+		}
+		if g.follows("S", 1) && name != "a new group" {
+			t.Errorf("%s: the server follows the leader of an earlier term", name)
+		}
+		if !g.follows("intact", 1) {
+			t.Errorf("%s: an intact group does not follow its leader", name)
 		}
 	}
 }

@@ -27,23 +27,35 @@ const (
 	scratchLimit = 1 << 20
 )
 
-var errUnguarded = errors.New("a scratch server has won an election against the veto of the guard")
+var (
+	errUnguarded = errors.New("a scratch server has won an election against the veto of the guard")
+	errFollowed  = errors.New("a scratch server has followed a leader against the veto of the guard")
+)
 
-// ProveFilter returns nil if FilterVote controls the elections of the linked nats-server. It runs two scratch servers on the
-// loopback interface, with their files in dir, which it removes. Their stream must stay without a leader while only the
-// requests for votes are filtered, and while only the responses are, and must then elect one.
+// ProveFilter returns nil if [VoteGuard.Filter] controls the elections of the linked nats-server. It runs two scratch servers on
+// the loopback interface, with their files in dir, which it removes. Their stream must stay without a leader while only the
+// requests for votes are filtered, and while only the responses are. It must then elect one, whose entries the follower stores
+// only once they are no longer filtered.
 //
 // No verdict rests on a duration. If ctx is done first, the result is unknown, and the error is that of ctx.
 func ProveFilter(ctx context.Context, dir string) error {
-	return runProof(ctx, dir, NewVoteGuard([]string{natsimpl.MetaGroup}).voidVote)
+	return runProof(ctx, dir, NewVoteGuard([]string{natsimpl.MetaGroup}).voidVote, filterEntries)
 }
 
-// proof is the logger of both scratch servers.
+type (
+	voteFilter  func(format string, args []any) (isVoided bool)
+	entryFilter func(srv *server.Server, group string, judge leaderJudge)
+)
+
+// proof is the state of both scratch servers.
 type proof struct {
-	voidVote func(format string, args []any) bool
-	servers  []*server.Server
-	veto     atomic.Pointer[veto] // nil once elections are free
-	fatal    atomic.Pointer[error]
+	voidVote      voteFilter
+	filterEntries entryFilter
+	servers       []*server.Server
+	veto          atomic.Pointer[veto] // nil once elections are free
+	voidedEntries atomic.Int64
+	mayFollow     atomic.Bool
+	fatal         atomic.Pointer[error]
 }
 
 // veto is a stage of the proof, in which one kind of message is filtered.
@@ -52,7 +64,7 @@ type veto struct {
 	hasVoided atomic.Bool
 }
 
-func runProof(ctx context.Context, dir string, voidVote func(string, []any) bool) error {
+func runProof(ctx context.Context, dir string, voidVote voteFilter, filterEntries entryFilter) error {
 	if err := os.RemoveAll(dir); err != nil { // A crash may have left it.
 		return err
 	}
@@ -60,7 +72,7 @@ func runProof(ctx context.Context, dir string, voidVote func(string, []any) bool
 
 	// The requests come first, so that no granted vote is under way when the stage changes.
 	stages := []*veto{{suffix: requestSuffix}, {suffix: responseSuffix}}
-	p := &proof{voidVote: voidVote}
+	p := &proof{voidVote: voidVote, filterEntries: filterEntries}
 	p.veto.Store(stages[0])
 	defer p.stopServers()
 	secret := rand.Text()
@@ -84,7 +96,19 @@ func runProof(ctx context.Context, dir string, voidVote func(string, []any) bool
 	}
 
 	p.veto.Store(nil)
-	return p.await(ctx, p.hasElected)
+	return p.proveEntryFilter(ctx)
+}
+
+func (p *proof) proveEntryFilter(ctx context.Context) error {
+	if err := p.await(ctx, func() bool { return p.voidedEntries.Load() >= vetoRounds || p.hasFollowed() }); err != nil {
+		return err
+	}
+	if p.hasFollowed() {
+		return errFollowed
+	}
+
+	p.mayFollow.Store(true)
+	return p.await(ctx, p.hasFollowed)
 }
 
 func (p *proof) startServers(ctx context.Context, dir, secret string) error {
@@ -101,7 +125,7 @@ func (p *proof) startServers(ctx context.Context, dir, secret string) error {
 			return err
 		}
 
-		srv.SetLogger(p, true, false)
+		srv.SetLogger(scratchLog{p, srv}, true, false)
 		srv.Start()
 		p.servers = append(p.servers, srv)
 		if err := p.await(ctx, func() bool { return srv.ClusterAddr() != nil }); err != nil {
@@ -158,6 +182,24 @@ func (p *proof) hasElected() bool {
 	return false
 }
 
+// hasFollowed reports whether a replica has stored an entry of its leader.
+func (p *proof) hasFollowed() bool {
+	logs := 0
+	for _, replica := range p.listReplicas() {
+		if replica.PIndex > 0 {
+			logs++
+		}
+	}
+	return logs == len(p.servers)
+}
+
+func (p *proof) IsRecovering(string) bool { return !p.mayFollow.Load() }
+
+func (p *proof) follows(string, uint64) bool {
+	p.voidedEntries.Add(1)
+	return false
+}
+
 func (p *proof) await(ctx context.Context, isDone func() bool) error {
 	for natsio.Sleep(ctx, proofTick) {
 		if err := p.fatal.Load(); err != nil {
@@ -170,7 +212,18 @@ func (p *proof) await(ctx context.Context, isDone func() bool) error {
 	return ctx.Err()
 }
 
-func (p *proof) Debugf(format string, args ...any) {
+// scratchLog is the logger of a scratch server.
+type scratchLog struct {
+	proof *proof
+	srv   *server.Server
+}
+
+func (l scratchLog) Debugf(format string, args ...any) {
+	p := l.proof
+	if group, ok := parseGroup(format, startSuffix); ok && group != natsimpl.MetaGroup {
+		p.filterEntries(l.srv, group, p)
+	}
+
 	stage := p.veto.Load()
 	if stage == nil || !strings.HasSuffix(format, stage.suffix) {
 		return
@@ -180,11 +233,11 @@ func (p *proof) Debugf(format string, args ...any) {
 	}
 }
 
-func (p *proof) Fatalf(format string, args ...any) {
-	p.fatal.Store(new(fmt.Errorf("a scratch server has failed: %s", fmt.Sprintf(format, args...))))
+func (l scratchLog) Fatalf(format string, args ...any) {
+	l.proof.fatal.Store(new(fmt.Errorf("a scratch server has failed: %s", fmt.Sprintf(format, args...))))
 }
 
-func (*proof) Noticef(string, ...any) {}
-func (*proof) Warnf(string, ...any)   {}
-func (*proof) Errorf(string, ...any)  {}
-func (*proof) Tracef(string, ...any)  {}
+func (scratchLog) Noticef(string, ...any) {}
+func (scratchLog) Warnf(string, ...any)   {}
+func (scratchLog) Errorf(string, ...any)  {}
+func (scratchLog) Tracef(string, ...any)  {}

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
+
 	"github.com/catga/catga-go/embedded/internal/natsimpl"
 	"github.com/catga/catga-go/internal/natstest"
 )
@@ -52,10 +54,23 @@ func TestProofFailsIfEitherFilterHasNoEffect(t *testing.T) {
 					return c.isRecognized
 				}
 				return guard.voidVote(format, args)
-			})
+			}, filterEntries)
 			if !errors.Is(err, errUnguarded) {
 				t.Errorf("runProof() = %v, want %v", err, errUnguarded)
 			}
 		})
+	}
+}
+
+func TestProofFailsIfEntriesAreNotFiltered(t *testing.T) {
+	natstest.Scenario(t)
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	guard := NewVoteGuard([]string{natsimpl.MetaGroup})
+
+	err := runProof(ctx, t.TempDir(), guard.voidVote, func(*server.Server, string, leaderJudge) {})
+	if !errors.Is(err, errFollowed) {
+		t.Errorf("runProof() = %v, want %v", err, errFollowed)
 	}
 }
