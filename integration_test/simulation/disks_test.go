@@ -35,14 +35,17 @@ func (w *world) loseDisks() {
 		return
 	}
 	loss := &diskLoss{}
-	loss.err = w.replaceTwoServers(w.Ops[at], loss)
+	loss.err = w.runEmbedded(func(ctx context.Context, servers embeddedServers) error {
+		return w.replaceTwoServers(ctx, servers, w.Ops[at], loss)
+	})
 	logf("two disks were lost: %+v", *loss)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.diskLoss = loss
 }
 
-func (w *world) replaceTwoServers(op program.Op, loss *diskLoss) (err error) {
+// runEmbedded replaces the servers of the testbed with embedded ones, and stops those once f has returned.
+func (w *world) runEmbedded(f func(context.Context, embeddedServers) error) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*catchUpLimit)
 	defer cancel()
 	servers := make(embeddedServers, w.Servers+1)
@@ -54,6 +57,10 @@ func (w *world) replaceTwoServers(op program.Op, loss *diskLoss) (err error) {
 	if err := errors.Join(w.peers.Stop(), w.startEmbedded(ctx, servers)); err != nil {
 		return err
 	}
+	return f(ctx, servers)
+}
+
+func (w *world) replaceTwoServers(ctx context.Context, servers embeddedServers, op program.Op, loss *diskLoss) (err error) {
 	js, _ := jetstream.New(servers[op.Server].Conn()) // Only options can make it fail.
 	if err := createRecentStreams(ctx, js); err != nil {
 		return err
@@ -107,9 +114,11 @@ func (servers embeddedServers) stop(number int) error {
 	return s.Close()
 }
 
+func nameRecentStream(n int) string { return fmt.Sprint("RECENT", n) }
+
 func createRecentStreams(ctx context.Context, js jetstream.JetStream) (err error) {
 	for n := 0; n < recentStreams && err == nil; n++ {
-		config := jetstream.StreamConfig{Name: fmt.Sprint("RECENT", n), Replicas: 3, MaxBytes: 1 << 20}
+		config := jetstream.StreamConfig{Name: nameRecentStream(n), Replicas: 3, MaxBytes: 1 << 20}
 		err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
 			if _, err := js.CreateStream(ctx, config); err != nil {
 				return err

@@ -19,6 +19,11 @@ var replicaRules = []rule{
 		checkDiskLoss,
 	},
 	{
+		"deposed-leader-revived", "guarantees.md#embedded-servers",
+		"If a server returns with an empty disk beside a deposed leader, no acknowledged message is lost, and all recover within a minute.",
+		checkLaggardLoss,
+	},
+	{
 		"full-server-stalls", "guarantees.md#failures",
 		"If one server reaches its storage limit, its queues move to the others.",
 		checkFullServerStalls,

@@ -96,6 +96,7 @@ func listWorldChances() map[string]int {
 		string(Hold):         40,
 		string(Resize):       25,
 	}
+	chances[string(WipeBesideLaggard)] = 35
 	for _, verb := range listServerFaults() {
 		chances[string(verb)] = 45
 	}

@@ -90,6 +90,7 @@ func ListProofs() []Proof {
 		{"returns only when all replicas are complete", "backup-loses", "restore-commits-early"},
 		{"never replaces surviving data", "restore-rolls-back", "restore-ignores-survivor"},
 		{"never outvotes", "survivor-outvoted", "empty-server-votes"},
+		{"never counts toward the quorum", "deposed-leader-revived", "empty-server-follows"},
 		{"Nothing is reported as missing", "false-absence", "timeout-is-not-found"},
 		{"`Drop` removes no message", "lost-event", "drop-takes-neighbors"},
 		{"`Drop` removes no message", "dropped-message-starts", "copy-outlives-drop"},
