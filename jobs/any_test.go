@@ -183,8 +183,8 @@ func TestUnreceivedValuesAreReported(t *testing.T) {
 		wantInTimeline(t, n, "x", "dropped item a value was skipped")
 		wantInTimeline(t, n, "x", "received push item; received signal checkout; dropped item the job has not received the last 1 of 3 values")
 		time.Sleep(jobstore.EmptySlotRetention)
-		if info, err := openStream(t, n, wire.Jobs).Info(ctx); err != nil || info.State.Msgs != 1 {
-			t.Errorf("the bucket has %d entries, want only the record (%v)", info.State.Msgs, err)
+		if entries := listJobSubjects(t, openStream(t, n, wire.Jobs)); len(entries) != 1 {
+			t.Errorf("the bucket has the entries %v, want only the record", entries)
 		}
 	})
 }

@@ -107,6 +107,7 @@ func useFeature(ctx context.Context, n *cluster.Node, id string) (int, error) {
 func withoutIdentity(j jobrecord.Record) jobrecord.Record {
 	j.ID, j.Notes.Incarnation, j.Revision = "", "", 0
 	j.Created, j.Ended, j.Changed = 0, 0, time.Time{}
+	j.Expires = time.Time{}
 	for i := range j.Attempts {
 		j.Attempts[i].Began = 0
 	}

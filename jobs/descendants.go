@@ -104,6 +104,7 @@ func (w *treeWalk) searchDescendants(ctx context.Context, root *record) error {
 	query := jobsearch.Query{Root: cmp.Or(root.Root(), root.Identity()), Pacer: &w.pacer, Matches: func(j *record) bool {
 		return slices.Contains(j.Lineage(), root.Identity()) && (j.IsRetryable() || !j.Phase(w.now()).HasStopped())
 	}}
+	query.Records = w.records
 	var since time.Time
 	for range searchPasses {
 		began := clock.Of(w.node.Conn()).Now()

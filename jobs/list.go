@@ -101,7 +101,7 @@ func (s *store) visitMatches(
 		deadline = time.Now().Add(f.MaxWait)
 	}
 	q := s.index.NewSearch(jobsearch.Query{
-		Kind: f.Kind, State: f.chooseIndexedState(), Labels: f.Labels, Pacer: pacer,
+		Kind: f.Kind, State: f.chooseIndexedState(), Labels: f.Labels, Pacer: pacer, Records: s.records,
 		Matches: func(j *record) bool { return s.matchForList(j, &f) },
 	})
 	if err = q.SetPage(ctx, at, f.Since, f.Until); err == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -35,12 +36,16 @@ func runRows(ctx context.Context, from, to, size int, runs *atomic.Int64) error 
 	return nil
 }
 
+// listJobSubjects omits the census, which belongs to no job.
 func listJobSubjects(t *testing.T, bucket jetstream.Stream) map[string]uint64 {
 	t.Helper()
 	info, err := bucket.Info(t.Context(), jetstream.WithSubjectFilter(">"))
 	if err != nil {
 		t.Fatal(err)
 	}
+	maps.DeleteFunc(info.State.Subjects, func(subject string, _ uint64) bool {
+		return strings.HasSuffix(subject, "."+wire.JobCensusKey)
+	})
 	return info.State.Subjects
 }
 

@@ -73,6 +73,7 @@ const touchDelay = 10 * time.Second
 // touchWhileHeld keeps the reconciler from taking a message for lost while a middleware blocks, until ctx is done.
 func (w *worker) touchWhileHeld(ctx context.Context, id string, p *passage) {
 	touch := jobrecord.Touch{Incarnation: joblink.RunOf(ctx).Origin().Incarnation}
+	ctx = jobstore.WithHolder(ctx, &jobstore.Holder{ID: id})
 	for again := true; again; again = natsio.Sleep(ctx, heartbeatInterval) {
 		if !p.inside.Load() {
 			_, _ = w.records.Update(ctx, id, touch) // Without it, the job gets a second message, which is harmless.

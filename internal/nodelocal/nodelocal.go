@@ -18,8 +18,9 @@ type Storage struct {
 	values    sync.Map // by reflect.Type
 	internals any
 
-	mu    sync.Mutex
-	tasks []func(context.Context)
+	mu         sync.Mutex
+	tasks      []func(context.Context)
+	finalTasks []func(context.Context)
 }
 
 func (s *Storage) storage() *Storage { return s }
@@ -55,4 +56,21 @@ func Tasks(n Node) []func(context.Context) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.tasks)
+}
+
+// AddFinalTask registers a function that runs during a graceful shutdown, after the last handler. The node gives it little
+// time, and may skip it.
+func AddFinalTask(n Node, task func(context.Context)) {
+	s := n.storage()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.finalTasks = append(s.finalTasks, task)
+}
+
+// FinalTasks returns the functions that [AddFinalTask] has registered.
+func FinalTasks(n Node) []func(context.Context) {
+	s := n.storage()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.finalTasks)
 }

@@ -83,6 +83,9 @@ func IsJobIndexKey(key string) bool { return strings.HasPrefix(key, jobIndexPref
 // JobSweepKey is the key in [Jobs] that records how far finished jobs have been removed ahead of their retention.
 const JobSweepKey = "sweep"
 
+// JobCensusKey is the key in [Jobs] that lists the revisions of the unfinished jobs.
+const JobCensusKey = "census"
+
 // JobLimitMetadata is the metadata of [Jobs] once a node has raised its size limit for accepted jobs. The value is
 // "<limit for new jobs>/<raised limit>", in bytes.
 const JobLimitMetadata = "catga.job_limit"

@@ -55,6 +55,8 @@ func Apply(r *Record, e Event, now time.Time) (*Record, error) {
 	}
 	next.Revision = r.Revision
 	next.Changed = r.Changed
+	next.Shelved = ""
+	next.Expires = time.Time{}
 	if next.State.Ended() && !r.State.Ended() && next.IsAwaited() {
 		next.Ended = now.UnixMicro()
 	}

@@ -223,7 +223,8 @@ func (Delete) apply(r *Record, now time.Time) error {
 		}
 	} else {
 		rest.Tombstone = true
-		rest.Retention = min(r.TTL(now), FinalRetention)
+		// A crash of NATS can revive the deleted record once its tombstone has expired.
+		rest.Retention = max(min(r.TTL(now), FinalRetention), r.Retention)
 	}
 	*r = rest
 	return nil

@@ -34,7 +34,7 @@ func (r *Record) isPlain() bool {
 	rest.Input.Body, rest.Input.Route, rest.Digests = nil, nil, nil
 	rest.Result, rest.Retention, rest.Steps = nil, 0, nil
 	rest.Starter, rest.Created, rest.Notes.Incarnation = "", 0, ""
-	rest.Revision, rest.Changed = 0, none.Changed
+	rest.Revision, rest.Changed, rest.Expires = 0, none.Changed, none.Expires
 	return reflect.ValueOf(&rest).Elem().IsZero()
 }
 

@@ -102,6 +102,8 @@ type Record struct {
 	Deleted bool `json:"deleted,omitempty"`
 	// Tombstone marks what remains of any other deleted job.
 	Tombstone bool `json:"reused,omitempty"`
+	// Shelved is the state of a record that a crash of NATS has revived: see [Record.Shelve].
+	Shelved State `json:"shelved,omitempty"`
 
 	Created  int64     `json:"created,omitempty"` // in Unix milliseconds
 	Attempts []Attempt `json:"attempts,omitempty"`
@@ -120,6 +122,8 @@ type Record struct {
 	// none.
 	Revision uint64    `json:"-"`
 	Changed  time.Time `json:"-"`
+	// Expires is when the server removes the stored record, if its job has ended.
+	Expires time.Time `json:"-"`
 }
 
 // Notes is the part of a record that is stored as an entry of the steps, because the first releases drop unknown fields

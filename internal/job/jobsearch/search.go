@@ -1,11 +1,11 @@
 // Package jobsearch finds jobs in their bucket by kind, state and labels. index.go writes the index, search.go walks the
-// bucket with its help, and page.go divides a search into pages.
+// bucket with its help, page.go divides a search into pages, and survey.go describes a range for the census.
 package jobsearch
 
 import (
 	"context"
 	"maps"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -37,7 +37,8 @@ type Query struct {
 	Root    string                       // see jobrecord.Record.Root; empty for any
 	Labels  map[string]string            // that the job must have
 	Matches func(*jobrecord.Record) bool // may modify the record
-	Pacer   *pace.Pacer                  // slows the search down while the cluster is busy
+	Pacer   *pace.Pacer                  // slows the search down while the cluster is busy; nil for never
+	Records *jobstore.Store              // recognizes the records that a crash has revived; nil to match those too
 }
 
 // Search walks the bucket from its newest message to its oldest, one window of sequences at a time. The index reduces a
@@ -49,8 +50,9 @@ type Query struct {
 type Search struct {
 	*Index
 	Query
-	js   jetstream.JetStream
-	tags []tag // that every match has
+	js     jetstream.JetStream
+	tags   []tag   // that every match has
+	survey *survey // replaces the matches, if it is set
 
 	start, floor     uint64 // the highest and the lowest sequence to search
 	unopened         uint64 // the highest sequence below the windows so far
@@ -90,7 +92,7 @@ func (q *Search) SetRange(floor, start, last uint64) {
 
 // MatchMessage returns the job that a message of the bucket holds, or nil if it is no match.
 func (q *Search) MatchMessage(m read.Message) *jobrecord.Record {
-	if !wire.IsJobKey(m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]) {
+	if !isRecord(m) {
 		return nil
 	}
 	j, err := jobstore.Decode(m)
@@ -119,12 +121,24 @@ func (q *Search) Visit(ctx context.Context, deadline time.Time, visit func(*jobr
 			return err
 		}
 		for j := q.takeMatch(); j != nil; j = q.takeMatch() {
-			if !visit(j) {
+			revived, err := q.isRevived(ctx, j)
+			if err != nil {
+				q.spans = append(q.spans, span{low: j.Revision, high: j.Revision}) // The search resumes here.
+				return err
+			}
+			if !revived && !visit(j) {
 				return nil
 			}
 		}
 	}
 	return nil
+}
+
+func (q *Search) isRevived(ctx context.Context, j *jobrecord.Record) (bool, error) {
+	if q.Records == nil {
+		return false, nil
+	}
+	return q.Records.IsRevived(ctx, j)
 }
 
 // takeMatch returns the next match, or nil if it is not known yet.
@@ -145,6 +159,9 @@ func (q *Search) advance(ctx context.Context) error {
 	step := q.readSpans
 	if len(q.spans) == 0 {
 		step = q.openWindow
+	}
+	if q.Pacer == nil {
+		return natsio.RetryLargeRead(ctx, step)
 	}
 	if q.Pacer.Wait(ctx, q.js, q.Cluster); ctx.Err() != nil {
 		return ctx.Err()
@@ -198,7 +215,10 @@ func (q *Search) applySegments(segments []read.Message) {
 		q.skip(m.Seq)
 		decodeSegment(m.Data, func(e indexEntry) {
 			q.skip(e.replaced)
-			if !e.hasTags(q.tags) {
+			if q.survey != nil {
+				q.survey.addEntry(e)
+			}
+			if q.survey != nil || !e.hasTags(q.tags) {
 				q.skip(e.seq)
 			}
 		})
@@ -247,6 +267,9 @@ func (q *Search) readSpans(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if q.survey != nil && slices.ContainsFunc(found, func(m read.Message) bool { return m.Seq == 0 }) {
+		return ErrCutShort
+	}
 	var rest []span
 	for _, s := range q.spans[bottom:] {
 		if s.match != nil {
@@ -260,7 +283,9 @@ func (q *Search) readSpans(ctx context.Context) error {
 		if q.start-m.Seq < maxLag {
 			q.newest[m.Subject] = max(q.newest[m.Subject], m.Seq)
 		}
-		if j := q.MatchMessage(m); j != nil {
+		if q.survey != nil {
+			q.survey.addMessage(m)
+		} else if j := q.MatchMessage(m); j != nil {
 			rest = append(rest, span{low: m.Seq, high: m.Seq, match: j, subject: m.Subject})
 		}
 		middle := m.Seq + (s.high-m.Seq)/2

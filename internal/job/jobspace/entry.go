@@ -62,6 +62,11 @@ func classify(m read.Message, now time.Time) entry {
 
 func classifyRecord(r *jobrecord.Record) (class, []string) {
 	switch {
+	case r.Shelved != "": // If the job was shelved by mistake, its first message can recreate the record, but no other.
+		if r.Attempt == 0 && r.Resends == 0 && !r.Doubled {
+			return attachment, nil
+		}
+		return needed, nil
 	case r.Notes.CancelChildren: // A child that the cancellation has missed looks at it before it runs.
 		return needed, nil
 	case r.Tombstone, r.Deleted && r.Acknowledged:

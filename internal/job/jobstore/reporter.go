@@ -146,7 +146,7 @@ func (s *Store) updateIfAllowed(ctx context.Context, id string, event func(*jobr
 	if id == "" || !access.Allows(ctx, s.cfg.NC, "$JS.API.STREAM.MSG.GET."+s.stream, s.cfg.Cluster.KeySubject(wire.Jobs, "*")) {
 		return Change{}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, messageTimeout)
+	ctx, cancel := context.WithTimeout(WithHolder(ctx, &Holder{ID: id}), messageTimeout)
 	defer cancel()
 	c, err := s.UpdateFunc(ctx, id, event)
 	return c, outcome.Ignore(err, natsio.ErrMissing, natsio.ErrDenied, jobrecord.ErrNotFound, jobrecord.ErrEnded, jobrecord.ErrLeftover)

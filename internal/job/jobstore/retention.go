@@ -53,6 +53,9 @@ func (s *Store) extendOutcomes(ctx context.Context, names map[string]string) err
 		}
 		m, err := s.ReadEntry(ctx, s.cfg.Cluster.KeySubject(wire.Jobs, keys[i]))
 		if other, malformed := Decode(m); malformed == nil && other.IsOutcomeAging(s.Now()) {
+			if revived, err := s.IsRevived(ctx, &other); revived || err != nil {
+				return err
+			}
 			return outcome.Ignore(s.ExtendRetention(ctx, &other), ErrConflict) // Any other write restarts the retention too.
 		}
 		return err

@@ -7,12 +7,15 @@
 // It follows the bucket at a distance, so that most records have been replaced before it gets to them, and the index
 // lets it skip the finished ones. For each other record it calls examine, which returns when to look again. A write
 // gives a record a new sequence, so it drops out of the agenda by itself and is met again at the end of the bucket.
+//
+// It also keeps the census, which tells a job that has lost its message from a record that a crash of NATS has revived.
 package reconcile
 
 import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -75,7 +78,10 @@ type Queues interface {
 type reconciler struct {
 	Config
 
+	census     *censusTaker
+	censusAt   time.Time  // when its next update is due
 	created    time.Time  // of the bucket
+	server     string     // the connection and the leader of the bucket
 	ends       []uint64   // its last sequence in the recent rounds, oldest first
 	unsearched []seqRange // the newest is last
 	searched   uint64     // the highest sequence that unsearched has covered
@@ -117,7 +123,24 @@ func (r *reconciler) runRound(ctx context.Context) error {
 	}
 	r.follow(info)
 	x := &examiner{reconciler: r, clockOffset: time.Until(info.TimeStamp), queues: r.NewQueues()}
-	return errors.Join(r.searchNew(ctx, x, &info.State), r.runDueChecks(ctx, x))
+	return errors.Join(r.updateCensus(ctx, info.State.LastSeq), r.searchNew(ctx, x, &info.State), r.runDueChecks(ctx, x))
+}
+
+func (r *reconciler) updateCensus(ctx context.Context, last uint64) error {
+	if time.Now().Before(r.censusAt) {
+		return nil
+	}
+	r.censusAt = time.Now().Add(censusInterval)
+	return r.census.updateIfDue(ctx, last)
+}
+
+// describeServer returns a text that changes when the server that holds the bucket may have restarted.
+func (r *reconciler) describeServer(info *jetstream.StreamInfo) string {
+	reconnects := r.Index.NC.Stats().Reconnects
+	if info.Cluster == nil {
+		return fmt.Sprint(reconnects)
+	}
+	return fmt.Sprint(reconnects, info.Cluster.Leader, info.Cluster.LeaderSince)
 }
 
 // follow adds the sequences that have become old enough to the search.
@@ -126,9 +149,14 @@ func (r *reconciler) follow(info *jetstream.StreamInfo) {
 	if !info.Created.Equal(r.created) || last < r.searched { // The term is new, or the bucket was replaced.
 		*r = reconciler{Config: r.Config, created: info.Created, suspects: map[uint64]time.Time{}}
 		r.ends = slices.Repeat([]uint64{last}, reconcileLag)
+		r.census = newCensusTaker(r.Records, r.Index)
+	}
+	if server := r.describeServer(info); server != r.server { // Revived records have their old sequences.
+		r.server = server
+		r.horizon = time.Now()
 	}
 	maps.DeleteFunc(r.suspects, func(_ uint64, since time.Time) bool { return time.Since(since) > maxRecheck })
-	if !r.horizon.IsZero() && time.Now().After(r.horizon) && len(r.unsearched) == 0 {
+	if !r.horizon.IsZero() && !time.Now().Before(r.horizon) && len(r.unsearched) == 0 {
 		r.searched = 0
 		r.agenda = nil
 		r.horizon = time.Time{}
@@ -246,6 +274,14 @@ func (x *examiner) examine(ctx context.Context, j *jobrecord.Record) time.Durati
 func recheckDelay(age time.Duration) time.Duration { return min(max(age/8, minRecheck), maxRecheck) }
 
 func (x *examiner) repair(ctx context.Context, j *jobrecord.Record, age time.Duration) (wait time.Duration, err error) {
+	// Any repair would give a revived record a new revision, and so make it a job again.
+	switch revived, err := x.Records.IsRevived(ctx, j); {
+	case err != nil:
+		return 0, err
+	case revived:
+		return 0, x.Records.Shelve(ctx, j)
+	}
+
 	if _, handled := x.Kinds[j.Kind]; !handled {
 		if wait = j.TimeUntilOverdue(age, x.Records.Now()); wait <= 0 {
 			x.extendRetention(ctx, j)

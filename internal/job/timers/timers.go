@@ -78,6 +78,18 @@ func Remove(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) err
 	})
 }
 
+// Exists reports whether the named timer is stored. It retries while NATS is unavailable.
+func Exists(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) (exists bool, err error) {
+	err = natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
+		_, exists, err = read.Get(ctx, nc, c.Stream(wire.Waits), read.Query{LastBySubj: c.Subject(wire.Timer, name)})
+		if natsio.Code(err) == jetstream.JSErrCodeStreamNotFound {
+			return nil
+		}
+		return err
+	})
+	return exists, err
+}
+
 // IsPending reports whether the named timer exists, or may be among the due timers that have yet to be forwarded.
 func IsPending(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) (bool, error) {
 	_, exists, err := read.Get(ctx, nc, c.Stream(wire.Waits), read.Query{LastBySubj: c.Subject(wire.Timer, name)})
