@@ -236,7 +236,7 @@ func (p *push) markerSubject(j *record) string {
 
 func (p *push) readMarker(ctx context.Context, j *record) (marker pushMarker, revision uint64, err error) {
 	if p.slot.HasMarker {
-		revision, err = p.records.ReadJSON(ctx, p.markerSubject(j), &marker)
+		revision, err = p.records.ReadJSON(jobstore.ForUpdate(ctx), p.markerSubject(j), &marker)
 	}
 	return marker, revision, err
 }

@@ -54,7 +54,7 @@ func (r *run) findOwnBody(ctx context.Context) (*jobrecord.Body, error) {
 
 // tryTurn is one attempt of takeTurn. It returns jobstore.ErrConflict if the series has changed meanwhile.
 func (r *run) tryTurn(ctx context.Context) (*jobrecord.Body, error) {
-	p, err := r.readPointer(ctx, r.id, r.begin.Kind)
+	p, err := r.readPointer(jobstore.ForUpdate(ctx), r.id, r.begin.Kind)
 	if err != nil {
 		return nil, err
 	}

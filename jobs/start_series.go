@@ -182,7 +182,7 @@ func withOutcome(wrap func(error) error, err error) error {
 // mergeStart merges a start into a run that covers it, and returns the pointer. vacant reports that there is no such run.
 func (s *store) mergeStart(ctx context.Context, job *packedJob) (_ record, vacant bool, _ error) {
 	for {
-		p, err := s.readPointer(ctx, job.event.ID, job.event.Kind)
+		p, err := s.readPointer(jobstore.ForUpdate(ctx), job.event.ID, job.event.Kind)
 		if err != nil || p.Series.Lists(job.event.ID) {
 			return p, false, err
 		}

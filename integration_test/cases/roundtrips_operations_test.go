@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/jobs"
 	"github.com/catga/catga-go/state"
 )
@@ -170,6 +171,7 @@ func TestRoundTripsOfJobs(t *testing.T) {
 		p.pinAll([]operation{
 			{"Start", 2, start},
 			{"Get", 1, func() error { return errorOf(jobs.Get(ctx, n, "done")) }},
+			{"Get of a missing job", 2, func() error { return outcome.Ignore(errorOf(jobs.Get(ctx, n, "missing")), jobs.ErrNotFound) }},
 			{"from Start to Result", 4, func() error { return run(rand.Text(), workflow{}) }},
 			{"the same with 5 steps", 9, func() error { return run(rand.Text(), workflow{Steps: 5}) }},
 			{"5 starts from each of 64 goroutines", 12, func() error { return runConcurrently(start) }},
@@ -193,6 +195,12 @@ func TestRoundTripsOfStateAndLocks(t *testing.T) {
 		p.pinAll([]operation{
 			{"Update", 2, func() error { return errorOf(p.store.Update(s.ctx, "k", increment)) }},
 			{"Get", 1, func() error { return errorOf(p.store.Get(s.ctx, "k")) }},
+			{"Get of a missing key", 2, func() error {
+				return outcome.Ignore(errorOf(p.store.Get(s.ctx, "missing")), state.ErrNotFound)
+			}},
+			{"Update of a new key", 2, func() error { return errorOf(p.store.Update(s.ctx, rand.Text(), increment)) }},
+			{"Delete of a missing key", 2, func() error { return p.store.Delete(s.ctx, "missing") }},
+			{"All", 2, func() error { return errorOf(p.store.All(s.ctx)) }},
 			{"Lock and release", 2, func() error { return p.client.Lock(s.ctx, "l", hold) }},
 		})
 	})

@@ -263,7 +263,7 @@ func (q *Search) readSpans(ctx context.Context) error {
 			seqs = append(seqs, q.spans[bottom].low)
 		}
 	}
-	found, err := read.NextEach(ctx, q.NC, q.Cluster.Stream(wire.Jobs), seqs)
+	found, err := read.NextEach(read.ProveAbsence(ctx), q.NC, q.Cluster.Stream(wire.Jobs), seqs)
 	if err != nil {
 		return err
 	}

@@ -83,6 +83,9 @@ func (s *Store) writeWithParts(ctx context.Context, r *jobrecord.Record, ttl tim
 
 // writeParts stores a body. If that is nil, it makes the stored parts last for at least ttl.
 func (s *Store) writeParts(ctx context.Context, id string, in jobrecord.LargeInput, body *jobrecord.Body, ttl time.Duration) error {
+	if body != nil {
+		ctx = ForUpdate(ctx)
+	}
 	for n := range in.Parts {
 		err := s.rewriteEntry(ctx, s.partSubject(id, in, n), ttl, func(stored read.Message) ([]byte, bool) {
 			if body == nil {

@@ -19,7 +19,7 @@ func (s *Store) PreserveOutcome(ctx context.Context, j *jobrecord.Record, name s
 	if j.IsAwaited() {
 		ttl = max(j.Retention, jobrecord.FinalRetention)
 	}
-	return s.rewriteEntry(ctx, s.replacedSubject(wire.JobKey(j.ID), name), ttl, func(stored read.Message) ([]byte, bool) {
+	return s.rewriteEntry(ForUpdate(ctx), s.replacedSubject(wire.JobKey(j.ID), name), ttl, func(stored read.Message) ([]byte, bool) {
 		earlier, err := jobrecord.Decode(stored.Data) // A job that is retried ends more than once.
 		return data, err != nil || earlier.Ended <= summary.Ended
 	})

@@ -49,7 +49,7 @@ func (s *Store) censusSubject() string { return s.cfg.Cluster.KeySubject(wire.Jo
 // ReadCensus returns the current census.
 func (s *Store) ReadCensus(ctx context.Context) (StoredCensus, error) {
 	begin := time.Now()
-	m, err := s.ReadEntry(ctx, s.censusSubject())
+	m, err := s.ReadEntry(notForUpdate(ctx), s.censusSubject())
 	if err != nil {
 		return StoredCensus{}, err
 	}
@@ -173,6 +173,25 @@ func (s *Store) HideIfRevived(ctx context.Context, j jobrecord.Record) (jobrecor
 		}
 		j = current
 	}
+}
+
+// HideIfAbandoned returns j, or the absence of a job if j is the pointer of a series whose runs are all gone. A crash can
+// revive such a pointer without its TTL, and it must not reserve its ID forever. The census omits pointers, because they
+// outlive their runs and would fill it.
+func (s *Store) HideIfAbandoned(ctx context.Context, j jobrecord.Record) (jobrecord.Record, error) {
+	if !j.IsPointer() || s.clock.Since(j.Changed) < jobrecord.MinRetention || j.Keep.After(s.Now()) {
+		return j, nil
+	}
+
+	for _, run := range []jobrecord.SeriesRun{j.Series.Current, j.Series.Next} {
+		if run.ID == "" {
+			continue
+		}
+		if stored, err := s.Read(notForUpdate(ctx), run.ID); stored.State != "" || err != nil {
+			return j, err
+		}
+	}
+	return jobrecord.Record{ID: j.ID, Revision: j.Revision, Changed: j.Changed}, nil
 }
 
 // Shelve replaces a revived record with one that earlier releases do not run either, and that has a TTL again.

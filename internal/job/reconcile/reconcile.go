@@ -100,6 +100,7 @@ type check struct {
 
 // Run reconciles jobs until ctx is done, or until the node turns out to lack a permission.
 func Run(ctx context.Context, cfg Config) error {
+	ctx = read.ProveAbsence(ctx) // A failed read would drop a check, or make a message or a timer look lost.
 	r := &reconciler{Config: cfg}
 	for {
 		err := r.runRound(ctx)

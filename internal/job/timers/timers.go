@@ -81,7 +81,8 @@ func Remove(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) err
 // Exists reports whether the named timer is stored. It retries while NATS is unavailable.
 func Exists(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) (exists bool, err error) {
 	err = natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
-		_, exists, err = read.Get(ctx, nc, c.Stream(wire.Waits), read.Query{LastBySubj: c.Subject(wire.Timer, name)})
+		q := read.Query{LastBySubj: c.Subject(wire.Timer, name)}
+		_, exists, err = read.Get(read.ProveAbsence(ctx), nc, c.Stream(wire.Waits), q)
 		if natsio.Code(err) == jetstream.JSErrCodeStreamNotFound {
 			return nil
 		}

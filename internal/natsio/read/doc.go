@@ -2,6 +2,7 @@
 //
 //   - read.go says what a read guarantees, and reads one message. page.go reads batches, each.go many single
 //     messages, search.go the last one or the first after a time, and info.go the state of a stream.
+//   - absence.go tells a missing message from one that the server cannot read.
 //   - lasteach.go reads the last messages of many subjects from a replica, and proves that they are current.
 //     header.go searches by a header, without the bodies.
 //   - direct.go asks any replica, leader.go the leader, and leaf.go the leader across a leaf node. reader.go caches

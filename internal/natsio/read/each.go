@@ -1,7 +1,9 @@
 package read
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/nats-io/nats.go"
@@ -22,13 +24,23 @@ func NextEach(ctx context.Context, nc *nats.Conn, stream string, seqs []uint64) 
 	if err != nil {
 		return nil, err
 	}
+
+	var missed []int
 	for i, m := range found {
-		if m.Seq != 0 {
-			continue
+		if m.Seq == 0 {
+			missed = append(missed, i)
 		}
-		if found[i], _, err = Get(ctx, nc, stream, queries[i]); err != nil {
+	}
+	slices.SortFunc(missed, func(a, b int) int { return cmp.Compare(seqs[a], seqs[b]) })
+	for _, i := range missed {
+		m, ok, err := Get(ctx, nc, stream, queries[i])
+		if err != nil {
 			return nil, err
 		}
+		if !ok { // That also answers the queries for later sequences.
+			break
+		}
+		found[i] = m
 	}
 	return found, nil
 }

@@ -22,6 +22,7 @@ import (
 //   - A request to the leader may be answered by one that its peers have already replaced. See quorum.go and rival.go.
 //   - "Stream not found" and "no responders" have other causes too. See exists.go.
 //   - A search by time may pass over messages. See search.go.
+//   - "No message found" is also the answer to an error of the server's store. See absence.go.
 //
 // A message that a read returns was therefore stored in the stream that was asked, and nothing that matches the query
 // precedes it. It may have been replaced or removed since. That there is no message, or no later one, is confirmed, or
@@ -99,7 +100,7 @@ func GetLarge(ctx context.Context, nc *nats.Conn, stream string, q Query) (m Mes
 	if q.StartTime != nil {
 		return findByTime(q, func(q Query) (Message, bool, error) { return r.getConfirmed(ctx, q) })
 	}
-	return r.getConfirmed(ctx, q)
+	return r.getProven(ctx, q)
 }
 
 // Peek is like Get, but takes the word of whichever server believes that it leads the stream.

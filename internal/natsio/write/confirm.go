@@ -23,7 +23,7 @@ var errUnconfirmed = errors.New("the replicas of the bucket have not confirmed t
 // rely on the leader's lease. The write goes to a separate key, so that it neither wakes the watchers of the subject nor
 // renews its age. An unreplicated bucket needs no write, and a full one relies on the heartbeats of its replicas.
 func ConfirmRevision(ctx context.Context, js jetstream.JetStream, b wire.Bucket, subject string, revision uint64) error {
-	info, err := read.PeekInfo(ctx, js, b.Stream())
+	info, err := describeBucket(ctx, js, b, subject, revision)
 	if err != nil || info.Config.Replicas <= 1 {
 		return err
 	}
@@ -43,6 +43,21 @@ func ConfirmRevision(ctx context.Context, js jetstream.JetStream, b wire.Bucket,
 		return err
 	}
 	return err
+}
+
+// describeBucket returns a conflict if a subject that should have no message has one. The read of the caller may have
+// failed, and the server cannot check the condition of a write against a block that it cannot load.
+func describeBucket(
+	ctx context.Context, js jetstream.JetStream, b wire.Bucket, subject string, revision uint64,
+) (*jetstream.StreamInfo, error) {
+	if revision != 0 {
+		return read.PeekInfo(ctx, js, b.Stream())
+	}
+	info, exists, err := read.FindSubject(ctx, js.Conn(), b.Stream(), subject)
+	if exists {
+		return nil, newConflict()
+	}
+	return info, err
 }
 
 // awaitQuorum waits until a majority of a stream's replicas has answered its leader after the call began, as in Raft's
