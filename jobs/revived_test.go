@@ -235,6 +235,68 @@ func TestCrashRevivesNoFinishedJob(t *testing.T) {
 	})
 }
 
+func TestCrashRevivesNoSeries(t *testing.T) {
+	natstest.Heavy(t)
+	runWithCrashRig(t, func(t *testing.T, r *crashRig) {
+		ctx, worker := t.Context(), r.joinWorker("worker")
+		ids := []string{"series", "plain", "sent", "other kind"}
+		start(t, worker, "pending", flow{}, jobs.Coalesce(), cluster.After(day))
+		for _, id := range ids {
+			start(t, worker, id, flow{}, jobs.Coalesce())
+		}
+		time.Sleep(shortRetention + 10*time.Second)
+
+		r.crashAndRevive(ids...)
+		wantGone(t, worker, ids...)
+		start(t, worker, "series", flow{}, jobs.Reusable(), jobs.FailIfExists())
+		start(t, worker, "plain", flow{}, jobs.FailIfExists())
+		start(t, worker, "other kind", pay{}, jobs.Coalesce())
+		wantError(t, worker.Send(ctx, cluster.Any(), flow{}, cluster.ID("sent")), nil)
+		wantError(t, jobs.Start(ctx, worker, "pending", cluster.Any(), flow{}), jobrecord.ErrIDInUse)
+		time.Sleep(time.Second)
+		for _, id := range []string{"series", "plain", "sent"} {
+			wantFlow(t, worker, id, jobs.Done, "true")
+		}
+	})
+}
+
+// Pages, pushed values and the parts of an input return too, but their keys name the job that has written them.
+func TestNewJobIgnoresTheRevivedEntriesOfItsID(t *testing.T) {
+	natstest.Heavy(t)
+	runWithCrashRig(t, func(t *testing.T, r *crashRig) {
+		var steps atomic.Int64
+		ctx := t.Context()
+		worker := r.join("worker", func(n *cluster.Node) {
+			jobs.Handle(n, func(ctx context.Context, m *cluster.Msg[newsletter]) (string, error) {
+				if err := runRows(ctx, 0, 40, 1000, &steps); err != nil {
+					return "", err
+				}
+				var pushed string
+				_, err := jobs.AwaitAny(ctx, "wait", day, jobs.OnPush("item", &pushed))
+				return m.Body.Text[:1] + pushed, err
+			}, jobs.Retention(shortRetention))
+		})
+		run := func(letter string) {
+			start(t, worker, "x", newsletter{strings.Repeat(letter, 100_000)}, jobs.FailIfExists())
+			time.Sleep(time.Second)
+			wantError(t, jobs.Push(ctx, worker, "x", "item", letter), nil)
+			time.Sleep(time.Second)
+			wantFlow(t, worker, "x", jobs.Done, letter+letter)
+		}
+		run("a")
+		time.Sleep(shortRetention + 2*time.Minute)
+
+		r.crashAndRevive("x")
+		if entries := listJobSubjects(t, openStream(t, worker, wire.Jobs)); len(entries) < 4 {
+			t.Fatalf("the crash has revived only %v, want a record, a page, a value and an input", entries)
+		}
+		run("b")
+		if steps.Load() != 2*40 {
+			t.Errorf("the two jobs have executed %d steps, want 40 each", steps.Load())
+		}
+	})
+}
+
 // No node is left to take the census after the job has finished.
 func TestCrashRevivesNoJobOfAWorkerThatHasLeft(t *testing.T) {
 	natstest.Heavy(t)

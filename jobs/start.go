@@ -308,6 +308,9 @@ func (s *store) createRecord(ctx context.Context, e jobrecord.Start) (record, er
 // tryUsedID is one attempt of createRecord for an ID that may have a record.
 func (s *store) tryUsedID(ctx context.Context, e jobrecord.Start) (record, error) {
 	stored, err := s.records.Read(ctx, e.ID)
+	if err == nil {
+		stored, err = s.records.HideIfAbandoned(ctx, stored)
+	}
 	if err != nil {
 		return record{}, outcome.Unknown(err) // The conflict may be with this start's own write.
 	}

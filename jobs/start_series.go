@@ -71,6 +71,9 @@ func (s *store) readPointer(ctx context.Context, runID, kind string) (record, er
 	empty := jobrecord.NewPointer(jobrecord.SeriesIDOf(runID), kind)
 	s.expireInTest(ctx, empty.ID)
 	p, err := s.records.Read(ctx, empty.ID)
+	if err == nil && p.Kind != empty.Kind {
+		p, err = s.records.HideIfAbandoned(ctx, p)
+	}
 	switch {
 	case err != nil:
 		return p, err
