@@ -29,8 +29,14 @@ var stepsProgram = sync.OnceValues(func() (string, error) { return second.build(
 // startSteps runs testdata/steps of the second release. count returns how often its ledger contains a text.
 func startSteps(t *testing.T, url string, starts ...string) (kill func(), count func(text string) int) {
 	t.Helper()
+	return startStepsOf(t, must(t, stepsProgram), url, starts...)
+}
+
+// startStepsOf is startSteps for any build of the program.
+func startStepsOf(t *testing.T, program, url string, starts ...string) (kill func(), count func(text string) int) {
+	t.Helper()
 	ledger := filepath.Join(t.TempDir(), "ledger")
-	cmd := exec.CommandContext(t.Context(), must(t, stepsProgram), append([]string{"old", url, ledger}, starts...)...)
+	cmd := exec.CommandContext(t.Context(), program, append([]string{"old", url, ledger}, starts...)...)
 	natstest.EndWithTest(cmd)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
