@@ -116,7 +116,7 @@ func TestResultWaitersIdleCheaplyAndSurviveLostNotifications(t *testing.T) {
 				canceled.Add(1)
 			}
 		})
-		time.Sleep(9 * time.Second) // The poll settles.
+		time.Sleep(49 * time.Second) // The poll settles, and the reconciler and its census read the new records.
 		reads := countRequests(t, srv, readsOf(jobStream)...)
 		time.Sleep(10 * time.Second) // Five rounds pass without a change.
 		atMost(t, "requests while idle", reads(), 100)
