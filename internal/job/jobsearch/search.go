@@ -214,11 +214,13 @@ func (q *Search) applySegments(segments []read.Message) {
 	for _, m := range segments {
 		q.skip(m.Seq)
 		decodeSegment(m.Data, func(e indexEntry) {
-			q.skip(e.replaced)
 			if q.survey != nil {
 				q.survey.addEntry(e)
+				q.skip(e.seq)
+				return
 			}
-			if q.survey != nil || !e.hasTags(q.tags) {
+			q.skip(e.replaced)
+			if !e.hasTags(q.tags) {
 				q.skip(e.seq)
 			}
 		})

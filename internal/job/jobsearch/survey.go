@@ -22,16 +22,17 @@ var ErrCutShort = errors.New("the bucket of jobs has not returned a message that
 
 // survey collects what a search sees of the writes in its range. It reads no record that the index describes.
 type survey struct {
+	low, high         uint64
 	countedTags       []tag
 	counted, replaced []census.Range
 }
 
 // Survey describes the writes from one sequence to another. counted includes the revisions among them that the census
-// has to list, and may include others. replaced has some of the revisions, of any age, that are gone.
+// has to list, and may include others. replaced has revisions, of any age, that these writes have replaced.
 //
 // The bucket must have a message at or after high, so that a failed read cannot pass for its end.
 func (x *Index) Survey(ctx context.Context, low, high, last uint64) (counted, replaced census.Set, err error) {
-	s := &survey{}
+	s := &survey{low: low, high: high}
 	for _, state := range []jobrecord.State{jobrecord.Waiting, jobrecord.Running, jobrecord.Failed, jobrecord.Canceled} {
 		s.countedTags = append(s.countedTags, stateTag(state))
 	}
@@ -43,12 +44,13 @@ func (x *Index) Survey(ctx context.Context, low, high, last uint64) (counted, re
 	if err := q.Visit(ctx, time.Time{}, nil); err != nil {
 		return nil, nil, err
 	}
-
-	outside := census.NewSet([]census.Range{{Low: 0, High: low - 1}, {Low: high + 1, High: 1 << 63}})
-	return census.NewSet(s.counted).Without(outside), census.NewSet(s.replaced), nil
+	return census.NewSet(s.counted), census.NewSet(s.replaced), nil
 }
 
 func (s *survey) addEntry(e indexEntry) {
+	if e.seq < s.low || e.seq > s.high {
+		return
+	}
 	if slices.ContainsFunc(e.tags, func(t tag) bool { return slices.Contains(s.countedTags, t) }) {
 		s.counted = append(s.counted, census.Range{Low: e.seq, High: e.seq})
 	}

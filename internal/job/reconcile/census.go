@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/job/census"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobsearch"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio/read"
@@ -19,11 +20,14 @@ import (
 // has given their sequences to other jobs.
 //
 // A revision leaves the census when a later write names it as the one that it has replaced. That misses a revision whose
-// successor was replaced in turn before the index described it, so the listed revisions are also read again.
+// successor was gone before a survey or the index described it. The listed revisions are therefore read again whenever
+// that may have happened: a write has replaced a revision that the census does not know, or the census has fallen behind.
 
 const (
 	// censusInterval is well below jobrecord.MinRetention, so the census drops a job before its last record is removed.
 	censusInterval = 2 * Interval
+	// maxCensusLag is the age from which a write may have been removed before a survey sees it, with a margin.
+	maxCensusLag = jobrecord.MinRetention / 2
 	// surveyBudget is the time after which an update begins no further step, and censusTimeout limits its reads.
 	surveyBudget, censusTimeout = time.Second, 10 * time.Second
 	// minSurveyStep and maxSurveyStep bound the sequences of a step, which halves after an error.
@@ -44,7 +48,7 @@ type censusTaker struct {
 	restingAt uint64 // the last sequence of the bucket, if nothing is left to do until that changes
 
 	recountFrom uint64 // where the rotation continues
-	passesLeft  int    // how often it has to reach the end to have seen every record since the last write
+	passesLeft  int    // how often it has to reach the end before the recount is complete
 }
 
 func newCensusTaker(records *jobstore.Store, index *jobsearch.Index) *censusTaker {
@@ -99,8 +103,8 @@ func (t *censusTaker) update(ctx context.Context, c *jobstore.StoredCensus, last
 	before := c.Census
 	hasUncovered := c.Revision > c.Through+1 // Otherwise, nothing lies between the last two entries of the census.
 	hasLater := last > c.Revision
-	if hasUncovered || hasLater {
-		t.passesLeft = 2
+	if (hasUncovered || hasLater) && t.records.Age(c.Changed) > maxCensusLag {
+		t.beginRecount()
 	}
 
 	reconnects := t.index.NC.Stats().Reconnects
@@ -155,11 +159,18 @@ func (t *censusTaker) surveyWrites(ctx context.Context, c *jobstore.StoredCensus
 		if err != nil {
 			return err
 		}
-		c.Listed = c.Listed.Union(counted).Without(replaced)
+		known := c.Listed.Union(counted)
+		if len(replaced.Without(known)) > 0 || t.records.Age(first[0].Time) > maxCensusLag {
+			t.beginRecount()
+		}
+		c.Listed = known.Without(replaced)
 		c.Through = high
 	}
 	return nil
 }
+
+// beginRecount has every listed record read again. The rotation may be anywhere, so it has to reach the end twice.
+func (t *censusTaker) beginRecount() { t.passesLeft = 2 }
 
 // recountListed drops the listed revisions that are gone, as far as its budget allows.
 func (t *censusTaker) recountListed(ctx context.Context, c *jobstore.StoredCensus) error {
