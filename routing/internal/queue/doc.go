@@ -11,9 +11,9 @@
 //  3. If the handler fails, the node schedules a retry: it stores a delayed copy in the stream LATER and then
 //     acknowledges the original. When the copy is due, a node forwards it to the original destination. After the last
 //     attempt, the copy goes to the stream DEAD instead.
-//  4. When a node is unresponsive or dead, another node releases its messages: it shortens the ack deadline of all in-flight
-//     messages to 300 ms and asks every node to extend the deadlines of its own. The rest are redelivered. A release
-//     with 1.5 seconds follows a leader election in NATS and a reconnect.
+//  4. When a node is unresponsive or dead, another node releases its messages: it asks every node to claim
+//     the messages that it holds, and has the others redelivered after 300 ms. A release with 1.5 seconds follows a leader
+//     election in NATS, a reconnect and a departure.
 //
 // Where to look:
 //
@@ -23,6 +23,7 @@
 //   - How does a due retry, delayed message or tick reach its destination? forward.go. What if the server does not
 //     fire it, or is full? watchdog.go. What if the destination is full? blocked.go.
 //   - When does a node pull, acknowledge and extend deadlines? puller.go, inflight.go and extend.go.
+//     What if an election drops an ack? recentacks.go. Why does a release spare running messages? claims.go.
 //     How many messages does it request? window.go. What does it do while idle, and how do the shares stay even? watch.go.
 //   - Why does a slow kind not block a mailbox? overflow.go. How does a node notice missed broadcasts? missed.go.
 //   - When does it prefetch? prefetch.go and speed.go. Where do those messages wait? workers.go.
