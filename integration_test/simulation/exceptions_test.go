@@ -66,11 +66,12 @@ var (
 	linkFaults  = []program.Verb{program.Cut, program.Silence, program.Freeze, program.Hold, program.Trap}
 	routeFaults = []program.Verb{program.CutRoutes, program.SplitServers, program.IsolateServer, program.LagServer}
 	spaceFaults = []program.Verb{program.FillStream, program.FillAccount}
-	// serverFaults can cause an election.
-	serverFaults = append([]program.Verb{
-		program.CrashServer, program.RestartServer, program.ReplaceServer, program.StepDown, program.FillServer, program.HangDisk,
-		program.CutPair,
+	// serverFailures can also cut off the clients of a server.
+	serverFailures = append([]program.Verb{
+		program.CrashServer, program.RestartServer, program.ReplaceServer, program.FillServer, program.HangDisk, program.CutPair,
 	}, routeFaults...)
+	// serverFaults can cause an election.
+	serverFaults = append([]program.Verb{program.StepDown}, serverFailures...)
 	// lossyFaults can lose a request, a reply or a delivery.
 	lossyFaults = slices.Concat(linkFaults, serverFaults, []program.Verb{program.Restart})
 )
@@ -107,7 +108,12 @@ var exceptions = []exception{
 	{
 		name: "server-fails", page: "guarantees.md",
 		sentence: "Streams that it led wait for an election, and recent messages can be redelivered. | 4 to 9 s",
-		faults:   serverFaults, effects: delay | redelivery | overlap, recovery: 9 * second,
+		faults:   serverFailures, effects: delay | redelivery | overlap, recovery: 9 * second,
+	},
+	{
+		name: "server-steps-down", page: "guarantees.md",
+		sentence: "Streams that it led wait for an election, and recent messages can be redelivered. | 4 to 9 s",
+		faults:   []program.Verb{program.StepDown}, effects: delay | redelivery, recovery: 9 * second,
 	},
 	{
 		name: "nats-down", page: "guarantees.md",

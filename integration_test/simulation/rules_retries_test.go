@@ -132,7 +132,7 @@ func (k *checker) checkConfirmedRuns() {
 	for s := range k.listSuccessions(0) {
 		p := s.previous.process
 		isConfirmed := p.hasLeft && !p.hasWarned && s.previous.end.at > p.draining
-		if isConfirmed && k.finds(s.previous.finishes() && s.next.begin.at > p.died) {
+		if isConfirmed && k.finds(s.previous.finishes()) {
 			k.fail("%s ended at %v while %s was leaving, and runs again at %v", s.next.messageID, s.previous.end, p.id, s.next.begin)
 		}
 	}
