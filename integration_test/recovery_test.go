@@ -30,6 +30,7 @@ func TestWorkOfAKilledNodeMoves(t *testing.T) {
 			t.Fatalf("%+v", line)
 		}
 	}
+	defer natstest.RequireReleases(t, sender.Conn())()
 	begin := time.Now()
 	p.Kill()
 	begun, done := map[string]bool{}, map[string]bool{}
@@ -56,7 +57,6 @@ func TestWorkOfAKilledNodeMoves(t *testing.T) {
 	if moved == 0 {
 		t.Error("the killed node had no work: this shows nothing")
 	}
-	// The server alone gives a message to another node after 15 s or more.
 	if took := time.Since(begin); took > soon {
 		natstest.Latef(t, "all work was done %v after the kill", took)
 	}

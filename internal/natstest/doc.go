@@ -9,6 +9,7 @@
 //     partitioned. ports.go finds addresses for them, and stream.go creates streams on them.
 //   - child.go controls a child process, and program.go lets the test binary play its role.
 //   - proxy.go has the proxy, and dns.go a name server.
+//   - releases.go tells a failover from a redelivery at the ack deadline.
 //   - transcript.go compares what a test has observed with the expected lines.
 //   - The signal files suspend and resume processes, and end them with the test.
 //   - tier.go decides what the quick tier, a plain go test, leaves to the gate. scenario.go marks the tests that depend on

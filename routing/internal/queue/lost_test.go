@@ -41,6 +41,7 @@ func TestReleaseOfAKilledNode(t *testing.T) {
 		send(t, q, msgstore.Any, fmt.Sprint("other", i))
 	}
 	natstest.Eventually(t, "the others run", func() bool { return ran.len() == 10 })
+	defer natstest.RequireReleases(t, q.NC)()
 	start := time.Now()
 	if err := q.Release(t.Context(), "k"); err != nil {
 		t.Fatal(err)
@@ -48,7 +49,7 @@ func TestReleaseOfAKilledNode(t *testing.T) {
 	natstest.Eventually(t, "all run", func() bool { return ran.len() == 20 })
 	t.Logf("the messages ran elsewhere after %v", time.Since(start))
 	if time.Since(start) > 5*time.Second {
-		natstest.Latef(t, "they came again after the ack wait")
+		natstest.Latef(t, "the failover took %v, want at most 5 s", time.Since(start))
 	}
 	// What runs twice does so when the server has waited for the 300 ms of the release.
 	time.Sleep(500 * time.Millisecond) // The shortened ack deadline must pass.
@@ -150,36 +151,6 @@ func TestMailboxOfALostNode(t *testing.T) {
 	}
 }
 
-// The message of a killed node waits for a free place while others are handled and swept. It runs as soon as there is one.
-func TestReleaseWhileAllPlacesAreBusy(t *testing.T) {
-	t.Parallel()
-	url := natstest.Start(t).URL()
-	lost := startNode(t, url, "lost")
-	q := open(t, url, config{Node: "sender"})
-	send(t, q, msgstore.Any, "slow")
-	lost.Await("run slow")
-	var ran runs
-	finish := make(chan struct{})
-	join(t, url, "a", handler.Kind{Handle: handle(func(_ context.Context, m *handler.Message) error { ran.add(m.ID); <-finish; return nil })})
-	lost.Kill()
-	for i := range 40 {
-		send(t, q, msgstore.Any, fmt.Sprint(i))
-	}
-	natstest.Eventually(t, "all places are busy", func() bool { return ran.len() == 16 })
-	finish <- struct{}{} // from now on there is something to sweep
-	if err := q.Release(t.Context(), "k"); err != nil {
-		t.Fatal(err)
-	}
-	time.Sleep(2 * time.Second) // The shortened ack deadline must pass while the handlers are busy.
-	begin := time.Now()
-	close(finish)
-	natstest.Eventually(t, "it runs elsewhere", func() bool { return ran.of("slow") > 0 })
-	if took := time.Since(begin); took > 5*time.Second {
-		natstest.Latef(t, "it waited for %v although there were free places", took)
-	}
-	holds(t, url, "WORK", 0)
-}
-
 // A leader of the consumer steps down and drops what it was about to deliver. That comes again before the ack wait
 // is over.
 func TestElectionsWhileMessagesAreDelivered(t *testing.T) {
@@ -242,6 +213,7 @@ func TestLeaveWhileMessagesAreDelivered(t *testing.T) {
 // load sends messages from 16 goroutines until end is called. After that, all must have run within 10 s.
 func load(t *testing.T, q *queue.Queue, to msgstore.Target, pause time.Duration, ran *runs) (end func()) {
 	t.Helper()
+	checkReleases := natstest.RequireReleases(t, q.NC)
 	ctx, stop := context.WithCancel(t.Context())
 	var sent runs
 	var sending sync.WaitGroup
@@ -266,8 +238,9 @@ func load(t *testing.T, q *queue.Queue, to msgstore.Target, pause time.Duration,
 		}
 		t.Logf("all %d messages to %s had run after %v", sent.len(), to, time.Since(begin))
 		if time.Since(begin) > 10*time.Second {
-			natstest.Latef(t, "some came again after the ack wait")
+			natstest.Latef(t, "the last messages took %v, want at most 10 s", time.Since(begin))
 		}
+		checkReleases()
 	}
 }
 

@@ -67,6 +67,7 @@ func TestKilledProcess(t *testing.T) {
 			for range ids { // all of them run
 				process.Next()
 			}
+			defer natstest.RequireReleases(t, a.nc)()
 			process.Kill()
 			if killServer {
 				server.Kill()
@@ -83,7 +84,7 @@ func TestKilledProcess(t *testing.T) {
 			}
 			t.Log("they ran elsewhere after", time.Since(start))
 			if time.Since(start) > 12*time.Second {
-				natstest.Latef(t, "they ran after the ack wait")
+				natstest.Latef(t, "the failover took %v, want at most 12 s", time.Since(start))
 			}
 		})
 	}
