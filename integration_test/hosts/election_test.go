@@ -56,9 +56,12 @@ func TestElectionTimeoutUnderLoad(t *testing.T) {
 			result := c.cutOffLeader(t)
 			t.Logf("the next term began after %v", result.failover)
 
-			// Whether many clients renew their leases in time depends on the number of cores, so only the benchmark reports it.
-			if c.clients == 0 && result.lostLocks > 0 {
-				natstest.Latef(t, "%d locks were not renewed in time, want none", result.lostLocks)
+			if result.lostEarly > 0 {
+				natstest.Latef(t, "%d locks were lost before any fault, want none", result.lostEarly)
+			}
+			// Whether many clients outlast an election depends on the number of cores, so only the benchmark reports it.
+			if c.clients == 0 && result.lostLocks > result.lostEarly {
+				natstest.Latef(t, "%d locks were not renewed during the election, want none", result.lostLocks-result.lostEarly)
 			}
 		})
 	}
@@ -86,6 +89,7 @@ func BenchmarkElectionTimeoutUnderLoad(b *testing.B) {
 type disruption struct {
 	failover  time.Duration // from the cut until the next term of the leader's lock
 	lostLocks int           // the terms that ended although the cut does not explain it
+	lostEarly int           // those of them that ended before the cut
 }
 
 // cutOffLeader runs the scenario, and checks the guarantees that hold on any machine.
@@ -96,7 +100,7 @@ func (c load) cutOffLeader(t testing.TB) (result disruption) {
 	defer func() {
 		history, _ := l.since(0)
 		history = slices.SortedStableFunc(slices.Values(history), func(a, b entry) int { return a.At.Compare(b.At) })
-		result.lostLocks = c.checkTerms(t, history, l.hosts[0].name)
+		result.lostLocks, result.lostEarly = c.checkTerms(t, history, l.hosts[0].name)
 		checkCounter(t, history)
 	}()
 
@@ -227,7 +231,7 @@ func (l *lab) awaitHandled() {
 
 // checkTerms fails if terms overlap, and counts those that end needlessly. The cut explains the end of the victim's terms,
 // and of all terms if the load keeps the others from electing a leader.
-func (c load) checkTerms(t testing.TB, history []entry, victim string) (lost int) {
+func (c load) checkTerms(t testing.TB, history []entry, victim string) (lost, lostEarly int) {
 	holders := map[string]string{}
 	var cut time.Time
 	for _, e := range history {
@@ -244,6 +248,7 @@ func (c load) checkTerms(t testing.TB, history []entry, victim string) (lost int
 			switch {
 			case cut.IsZero():
 				lost++
+				lostEarly++
 				t.Logf("%s lost lock %s at %s, before any fault: %s", e.Node, e.ID, clock(e.At), e.Text)
 			case e.Node != victim && !c.outlastsElections():
 				lost++
@@ -254,7 +259,7 @@ func (c load) checkTerms(t testing.TB, history []entry, victim string) (lost int
 		default:
 		}
 	}
-	return lost
+	return lost, lostEarly
 }
 
 func checkCounter(t testing.TB, history []entry) {
