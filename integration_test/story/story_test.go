@@ -44,8 +44,7 @@ func runWeek(t *testing.T, start func(*testing.T) setup) {
 	w.expectFairShares("call", "queue", "job")
 
 	w.step("a burst of long work arrives")
-	w.sendBurst(12)
-	w.expectBurstIsShared()
+	w.expectBurstIsShared(12)
 
 	w.step("a batch has one bad message", deadLetterWarning)
 	w.allowFromNowOn(finding("dead_new"), finding("kind_behind row.import"))
@@ -79,8 +78,7 @@ func runWeek(t *testing.T, start func(*testing.T) setup) {
 
 		w.step("the additional copies share the work")
 		w.serveFor(5 * time.Second)
-		w.sendBurst(30) // It is still running when the copies stop.
-		w.expectBurstIsShared()
+		w.expectBurstIsShared(30) // It is still running when the copies stop.
 
 		w.step("the service scales in", newConnection, taskMoved, slowdown)
 		w.stop(3, 4, 5, 6, 7, 8, 9)

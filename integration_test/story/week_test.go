@@ -181,36 +181,57 @@ func (w *week) expectFairSharesOfWeek(features ...string) {
 	}
 }
 
-// expectBurstIsShared excuses one copy in five, because a burst is dispatched in an instant, which a copy misses if it
-// is just renewing its pull request.
-func (w *week) expectBurstIsShared() {
+// expectBurstIsShared sends a burst, and excuses one copy in five. A burst is dispatched in an instant, which a copy misses
+// if it is just renewing its pull request. Such a copy therefore gets a second chance.
+func (w *week) expectBurstIsShared(size int) {
 	w.t.Helper()
-	excused := (len(w.listReady()) + 4) / 5
-	for _, feature := range []string{"long message", "long job"} {
+	features := []string{"long message", "long job"}
+	excused := len(w.listReady()) / 5
+	isUnfair := func(feature string) bool { return !areFair(w.countShares(w.journal.listRuns(feature)), excused) }
+
+	w.sendBurst(size)
+	if slices.ContainsFunc(features, isUnfair) {
+		w.sendBurst(size)
+	}
+
+	for _, feature := range features {
 		w.checkShares(feature, w.journal.listRuns(feature), excused)
 	}
 }
 
-// checkShares requires that each running copy has between a quarter of an even share and twice that share. The
-// excused number of copies may have less.
 func (w *week) checkShares(feature string, runs []run, excused int) {
 	w.t.Helper()
+	shares := w.countShares(runs)
+	w.journal.logf("shares of %s: %v", feature, shares)
+	if !areFair(shares, excused) {
+		w.errorf("the shares of %q are %v", feature, shares)
+	}
+}
+
+// countShares returns the number of runs of each ready copy.
+func (w *week) countShares(runs []run) (shares []int) {
 	counts := map[string]int{}
 	for _, r := range runs {
 		counts[r.process]++
 	}
-	var shares []int
-	total := 0
+
 	for _, p := range w.listReady() {
 		shares = append(shares, counts[p.name])
-		total += counts[p.name]
 	}
-	w.journal.logf("shares of %s: %v", feature, shares)
+	return shares
+}
+
+// areFair reports whether each share is between a quarter of an even share and twice that share. The excused number of
+// shares may be smaller.
+func areFair(shares []int, excused int) bool {
+	total := 0
+	for _, share := range shares {
+		total += share
+	}
+
 	even := total / len(shares)
-	slices.Sort(shares)
-	if shares[excused] < max(even/4, 1) || slices.Max(shares) > 2*even {
-		w.errorf("the shares of %q are %v", feature, shares)
-	}
+	sorted := slices.Sorted(slices.Values(shares))
+	return sorted[excused] >= max(even/4, 1) && slices.Max(sorted) <= 2*even
 }
 
 // expectAtMostTwoMovesPerTask allows a task to leave a copy that restarts, and to return.
