@@ -73,7 +73,9 @@ func TestKilledWorkerLosesNothing(t *testing.T) {
 	cmd, stdout, stderr := program(t, "-dir", tree(t, 4000, 20), "-kill", "1")
 	switch err := cmd.Run(); {
 	case err == nil:
-	case strings.Contains(stderr.String(), "the killed worker"): // The program also fails after a slow failover.
+	case strings.Contains(stderr.String(), "the killed worker was declared dead after"):
+		// On a saturated machine, a worker can be killed before it has set up the proof of its exit, so the others wait for its
+		// lease. Tasks that do not fail over after a timely verdict have no such excuse.
 		natstest.Latef(t, "%s", stderr)
 	default:
 		t.Fatalf("%v: %s%s", err, stdout, stderr)
