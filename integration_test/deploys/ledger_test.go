@@ -12,10 +12,7 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-const (
-	maxDelay   = 5 * time.Second
-	timeLayout = "15:04:05.000"
-)
+const timeLayout = "15:04:05.000"
 
 // delivery is a message that must run once.
 type delivery struct {
@@ -25,6 +22,8 @@ type delivery struct {
 
 // ledger compares the messages that were sent with the handlers that have finished.
 type ledger struct {
+	maxDelay time.Duration
+
 	mu       sync.Mutex
 	due      map[delivery]time.Time
 	runs     map[item][]nodeRun
@@ -41,8 +40,8 @@ type nodeRun struct {
 
 func (r nodeRun) String() string { return r.node + " at " + r.began.Format(timeLayout) }
 
-func newLedger() *ledger {
-	return &ledger{due: map[delivery]time.Time{}, runs: map[item][]nodeRun{}, absences: map[string][]absence{}}
+func newLedger(maxDelay time.Duration) *ledger {
+	return &ledger{maxDelay: maxDelay, due: map[delivery]time.Time{}, runs: map[item][]nodeRun{}, absences: map[string][]absence{}}
 }
 
 func (l *ledger) expect(d delivery, due time.Time) {
@@ -101,7 +100,7 @@ func (l *ledger) check(t *testing.T) {
 		}
 
 		delay := runs[0].began.Sub(due).Round(time.Millisecond)
-		limit := maxDelay + l.sumAbsences(d.node, due, runs[0].began)
+		limit := l.maxDelay + l.sumAbsences(d.node, due, runs[0].began)
 		if delay > limit {
 			t.Errorf("%v was due at %s and ran on %v, after %v, want at most %v", d, due.Format(timeLayout), runs[0], delay, limit)
 		}

@@ -4,7 +4,8 @@
 //
 //	go test -tags long -v ./integration_test/deploys
 //
-// rolling_test.go replaces processes under load, service_test.go is their program, and ledger_test.go judges the result.
+// rolling_test.go replaces processes under load, and embedded_test.go their servers too. fleet_test.go runs the processes,
+// service_test.go is their program, and ledger_test.go judges the result.
 // token_test.go adds a first token to embedded servers.
 package deploys_test
 
@@ -18,6 +19,7 @@ const clusterName = "shop"
 
 func TestMain(m *testing.M) {
 	natstest.AsRole(runService)
+	natstest.Long(map[string]string{"deploys": "20"})
 	natstest.Main(m)
 }
 

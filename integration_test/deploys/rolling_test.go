@@ -13,12 +13,14 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/jobs"
 )
 
 const (
 	deployCount  = 10
+	maxDelay     = 5 * time.Second
 	sendInterval = 50 * time.Millisecond // on each path
 	// redeliveryTime outlasts the ack deadline of 15 s, after which NATS repeats an unconfirmed message.
 	redeliveryTime = 20 * time.Second
@@ -30,38 +32,22 @@ var nodeIDs = []string{"n0", "n1", "n2", "n3", "n4"}
 func TestRollingDeploysRepeatAndDelayNothing(t *testing.T) {
 	url := natstest.StartCluster(t, 3).URL()
 	sender := joinSender(t, url)
-	js := createForeignStream(t, sender)
-	book := newLedger()
+	book := newLedger(maxDelay)
 
-	processes := map[string]*natstest.Child{}
-	start := func(id string) {
-		cmd := natstest.Role(serviceSpec{ID: id, URL: url})
-		cmd.Stderr = t.Output()
-		processes[id] = natstest.SpawnJSON(t, cmd, func(r run) { book.record(id, r) })
-		processes[id].Await("joined")
-	}
+	f := newFleet(t, book)
 	for _, id := range nodeIDs {
-		start(id)
+		f.launch(serviceSpec{ID: id, URL: url})
 	}
+	f.awaitJoins()
 	natstest.Eventually(t, "the sender sees all nodes", func() bool { return len(sender.Members()) == len(nodeIDs)+1 })
 
-	stopLoad := startLoad(t, listPaths(sender, js), book)
+	stopLoad := startLoad(t, listPaths(sender, nodeIDs), sendInterval, book)
 	defer stopLoad()
 
 	for deploy := 1; deploy <= deployCount; deploy++ {
 		time.Sleep(2 * napTime) // All processes get work, and jobs wake up.
 		for _, id := range nodeIDs {
-			began := time.Now()
-			processes[id].Terminate()
-			if err := processes[id].Wait(); err != nil {
-				t.Errorf("deploy %d: %s exited with %v, want success", deploy, id, err)
-			}
-
-			exited := time.Now()
-			start(id)
-			book.recordAbsence(id, absence{exited, time.Now()})
-			t.Logf("%s deploy %d: %s stopped in %.1f s and started in %.1f s",
-				began.Format(timeLayout), deploy, id, exited.Sub(began).Seconds(), time.Since(exited).Seconds())
+			f.replace(deploy, serviceSpec{ID: id, URL: url})
 		}
 	}
 
@@ -72,25 +58,16 @@ func TestRollingDeploysRepeatAndDelayNothing(t *testing.T) {
 
 func joinSender(t *testing.T, url string) *cluster.Node {
 	t.Helper()
-	n, err := cluster.New(natstest.Dial(t, url), cluster.Config{Cluster: clusterName, Node: "sender"})
+	nc, err := cluster.Dial(t.Context(), url)
+	must(t, err)
+	t.Cleanup(nc.Close)
+
+	n, err := cluster.New(nc, cluster.Config{Cluster: clusterName, Node: "sender"})
 	must(t, err)
 	t.Cleanup(func() { _ = n.Close() })
 
 	must(t, n.Join(t.Context()))
 	return n
-}
-
-func createForeignStream(t *testing.T, n *cluster.Node) jetstream.JetStream {
-	t.Helper()
-	js, err := jetstream.New(n.Conn())
-	must(t, err)
-
-	cfg := jetstream.StreamConfig{Name: foreignSource.Stream, Subjects: []string{foreignSource.Subject}, Replicas: 3}
-	natstest.Eventually(t, "the foreign stream exists", func() bool {
-		_, err := js.CreateStream(t.Context(), cfg)
-		return err == nil
-	})
-	return js
 }
 
 // A path is one way to deliver messages.
@@ -100,7 +77,8 @@ type path struct {
 	sleep     time.Duration       // This part of the delay is intended.
 }
 
-func listPaths(n *cluster.Node, js jetstream.JetStream) map[string]path {
+func listPaths(n *cluster.Node, nodeIDs []string) map[string]path {
+	js, _ := jetstream.New(n.Conn()) // Only options can make it fail.
 	keyOf := func(i item) string { return fmt.Sprint("k", i.Seq%32) }
 	oneNode := func(i item) []string { return []string{nodeIDs[i.Seq%len(nodeIDs)]} }
 	allNodes := func(item) []string { return nodeIDs }
@@ -120,8 +98,10 @@ func listPaths(n *cluster.Node, js jetstream.JetStream) map[string]path {
 		"group": {send: func(ctx context.Context, i item) error { return n.Publish(ctx, paid(i), cluster.OrderingKey(keyOf(i))) }},
 		"foreign stream": {send: func(ctx context.Context, i item) error {
 			data, _ := json.Marshal(i) // An item has only a string and a number.
-			_, err := js.Publish(ctx, "orders."+keyOf(i), data)
-			return err
+			return natsio.RetryTransient(ctx, func(ctx context.Context) error {
+				_, err := js.Publish(ctx, "orders."+keyOf(i), data, jetstream.WithMsgID(fmt.Sprint(i.Seq)))
+				return err
+			})
 		}},
 		"jobs": {send: func(ctx context.Context, i item) error {
 			return jobs.Start(ctx, n, fmt.Sprint("checkout-", i.Seq), cluster.Any(), checkout(i))
@@ -133,13 +113,13 @@ func listPaths(n *cluster.Node, js jetstream.JetStream) map[string]path {
 }
 
 // startLoad sends on all paths until stop is called, which waits for the last sends.
-func startLoad(t *testing.T, paths map[string]path, book *ledger) (stop func()) {
+func startLoad(t *testing.T, paths map[string]path, interval time.Duration, book *ledger) (stop func()) {
 	loading, cancel := context.WithCancel(t.Context())
 	var senders sync.WaitGroup
 
 	for name, p := range paths {
 		senders.Go(func() {
-			tick := time.Tick(sendInterval)
+			tick := time.Tick(interval)
 			for seq := 0; loading.Err() == nil; seq++ {
 				if err := p.submit(t.Context(), item{name, seq}, book); err != nil {
 					t.Errorf("%s: cannot send message %d: %v", name, seq, err)
