@@ -6,5 +6,7 @@
 //
 //	tools/with-nats latest go test -tags long ./integration_test/disks -long -run PlainServer -rounds 500 -timeout 1h
 //
+// Another test kills embedded and stock servers, after which nothing that was gone may return.
+//
 // The tests that mount file systems also need the tag hosts, Linux, root and mkfs.ext4.
 package disks
