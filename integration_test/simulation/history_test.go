@@ -55,6 +55,7 @@ type history struct {
 	replicaLimits map[string][]int64 // the final MaxBytes of each replica, by stream
 	diskLoss      *diskLoss
 	laggardLoss   *laggardLoss
+	revival       *revival
 }
 
 // result is what the caller of an operation knows about its effect.

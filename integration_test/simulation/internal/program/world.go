@@ -93,6 +93,7 @@ func listWorldChances() map[string]int {
 		useLongFault:         15,
 		string(CutPair):      30,
 		string(LoseDisks):    25,
+		string(CrashAll):     15,
 		string(Hold):         40,
 		string(Resize):       25,
 	}

@@ -89,6 +89,8 @@ func ListProofs() []Proof {
 		{"Nodes can keep running during a restore", "restore-loses-new-messages", "takeover-trusts-old-runs"},
 		{"returns only when all replicas are complete", "backup-loses", "restore-commits-early"},
 		{"never replaces surviving data", "restore-rolls-back", "restore-ignores-survivor"},
+		{"A released lock stays free", "gone-returns", "own-lock-overwritten"},
+		{"A released lock stays free", "gone-returns", "deletion-leaves-no-tombstone"},
 		{"never outvotes", "survivor-outvoted", "empty-server-votes"},
 		{"never counts toward the quorum", "deposed-leader-revived", "empty-server-follows"},
 		{"Nothing is reported as missing", "false-absence", "timeout-is-not-found"},
