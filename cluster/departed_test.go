@@ -38,9 +38,11 @@ type pod struct {
 	blockOn string // the memo whose handler never finishes
 }
 
-func runFleet(t *testing.T, test func(*fleet)) {
+func runFleet(t *testing.T, test func(*fleet)) { runFleetOn(t, testbed.Config{}, test) }
+
+func runFleetOn(t *testing.T, cfg testbed.Config, test func(*fleet)) {
 	natstest.Bubble(t, func(t *testing.T) {
-		server, err := testbed.Start(t.Context(), testbed.Config{})
+		server, err := testbed.Start(t.Context(), cfg)
 		f := &fleet{T: t, server: server}
 		f.must(err)
 		t.Cleanup(server.Close)
@@ -96,7 +98,9 @@ func (f *fleet) join(id string) *pod {
 }
 
 func (f *fleet) joinAndLeave(id string) {
-	f.must(f.join(id).Leave(f.Context()))
+	p := f.join(id)
+	p.notices.Await(f, "missed") // Otherwise the notice of its first Join would wait for the next one.
+	f.must(p.Leave(f.Context()))
 	f.pass(time.Second)
 }
 
@@ -111,15 +115,20 @@ func (f *fleet) send(to cluster.Target, text string) {
 }
 
 func (f *fleet) limitConsumers(limit int) {
-	js, _ := jetstream.New(f.server.Conn())
 	for _, s := range []wire.Stream{wire.Mail, wire.Fanout} {
-		stream, err := js.Stream(f.Context(), wire.Cluster("shop").Stream(s))
-		f.must(err)
-		config := stream.CachedInfo().Config
-		config.MaxConsumers = limit
-		_, err = js.UpdateStream(f.Context(), config)
-		f.must(err)
+		f.editStream(s, func(config *jetstream.StreamConfig) { config.MaxConsumers = limit })
 	}
+}
+
+func (f *fleet) editStream(s wire.Stream, edit func(*jetstream.StreamConfig)) {
+	js, _ := jetstream.New(f.server.Conn())
+	stream, err := js.Stream(f.Context(), wire.Cluster("shop").Stream(s))
+	f.must(err)
+
+	config := stream.CachedInfo().Config
+	edit(&config)
+	_, err = js.UpdateStream(f.Context(), config)
+	f.must(err)
 }
 
 // wantConsumers checks which nodes have a consumer of a stream, apart from the keeper.
@@ -255,6 +264,27 @@ func TestAbsentNodesYieldInOrder(t *testing.T) {
 		back.handled.Want(f, "mail")
 		back.notices.Await(f, "missed")
 		anonymous.notices.Await(f, "missed")
+	})
+}
+
+func TestRestartingNodeYieldsLast(t *testing.T) {
+	natstest.Heavy(t)
+	runFleet(t, func(f *fleet) {
+		restarting := f.join("restarting")
+		f.joinAndLeave("gone")
+		f.send(cluster.All(), "early")
+		f.send(cluster.To("gone"), "mail")
+		f.pass(61 * time.Second)
+		f.limitConsumers(3)
+
+		f.must(restarting.Leave(f.Context()))
+		f.pass(50 * time.Second)
+		f.join("new")
+		f.wantConsumers(wire.Mail, "new", "restarting")
+		f.wantConsumers(wire.Fanout, "new", "restarting")
+
+		f.join("newer")
+		f.wantConsumers(wire.Fanout, "new", "newer")
 	})
 }
 
