@@ -160,6 +160,7 @@ func TestNodeRejoinsWhileItsConsumersAreDeleted(t *testing.T) {
 		var handled, missed atomic.Int32
 		cfg := cluster.Config{Node: "b", OnMissedBroadcasts: func() { missed.Add(1) }}
 		a, b := c.Node("a", countPostcards(new(atomic.Int32))), c.Join(cfg, countPostcards(&handled))
+		time.Sleep(time.Second) // The first Join causes a notice. The time is fake.
 		c.SetLatency(latency)
 		// A bisection finds the delay of the join at which the deletion begins to win the race.
 		const longest = 4 * time.Second

@@ -25,6 +25,14 @@ const (
 // NamingKey is the key in the metadata of [Work] whose value is the cluster's [Naming].
 const NamingKey = "catga.consumer-names"
 
+// A node that reports missed broadcasts keeps these keys in the metadata of its consumer of [Fanout].
+const (
+	// MetadataGap is a random positive number, from the creation of the consumer until the node has reported the gap before it.
+	MetadataGap = "catga.gap"
+	// MetadataCaughtUp is a time in RFC 3339, before which every broadcast was delivered or reported as missed.
+	MetadataCaughtUp = "catga.caught-up"
+)
+
 // DueConsumer is the consumer of [Later] that all nodes share to forward due messages.
 const DueConsumer = "due"
 

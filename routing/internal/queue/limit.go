@@ -25,9 +25,6 @@ func (c *consumer) inFlightLimit() int { return cmp.Or(c.clusterLimit(), c.confi
 // createAtJoin is createOrUpdate for a joining node. It never raises the limit of a work queue, because the node does not
 // know the others yet.
 func (c *consumer) createAtJoin(ctx context.Context) error {
-	if c.reportsMissed() {
-		return c.resumeBroadcasts(ctx)
-	}
 	if c.runner == nil {
 		return c.createOrUpdate(ctx)
 	}
