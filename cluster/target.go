@@ -52,6 +52,7 @@ func Any(where ...Selector) One { return routing.Any(where...) }
 // Config.Node that is offline receives durable messages when it returns within 24 hours; an anonymous node does if it
 // reconnects within 10 minutes. Config.OnMissedBroadcasts tells a node that was away for longer. Sending fails if there is
 // no recipient, unless you pass [AllowOffline], or the message can wait for the first handler of a kind in Config.Sends.
+// A delayed message goes to the nodes that exist when it is due, so any matching node that the cluster remembers is enough.
 func All(where ...Selector) Many { return routing.All(where...) }
 
 // Others is like [All], but excludes the sender. Pass [AllowOffline] if the sender may be the only node.
