@@ -56,6 +56,14 @@ type history struct {
 	diskLoss      *diskLoss
 	laggardLoss   *laggardLoss
 	revival       *revival
+	churn         churnHistory
+	missedNotices []missedNotice
+}
+
+// missedNotice is a call of Config.OnMissedBroadcasts on a member.
+type missedNotice struct {
+	process *process
+	at      duration
 }
 
 // result is what the caller of an operation knows about its effect.

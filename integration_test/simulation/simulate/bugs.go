@@ -7,6 +7,7 @@ import "slices"
 var bugs = slices.Concat(
 	answerBugs,
 	backlogBugs,
+	churnBugs,
 	coreBugs,
 	deliveryBugs,
 	endingBugs,

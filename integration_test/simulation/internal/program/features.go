@@ -79,6 +79,7 @@ func listChances() map[string]int {
 		useShares:           15,
 		useLax:              20,
 		useLate:             8,
+		useChurn:            20,
 		string(Advance):     3,
 	}
 	for _, name := range slices.Concat(
