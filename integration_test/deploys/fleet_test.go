@@ -44,6 +44,7 @@ func (f *fleet) replace(deploy int, spec serviceSpec) {
 	}
 
 	exited := time.Now()
+	spec.IsReturning = true
 	f.launch(spec)
 	f.processes[spec.ID].Await("joined")
 	f.book.recordAbsence(spec.ID, absence{exited, time.Now()})

@@ -84,6 +84,8 @@ type serviceSpec struct {
 	ID     string
 	URL    string
 	Server *serverSpec
+	// IsReturning is false for the first process with this ID, which cannot know what was broadcast before it.
+	IsReturning bool
 }
 
 type serverSpec struct {
@@ -122,7 +124,7 @@ func runService(spec serviceSpec) error {
 		return nil
 	})
 
-	if hasMissed.Load() {
+	if hasMissed.Load() && spec.IsReturning {
 		err = errors.Join(err, errors.New("OnMissedBroadcasts was called"))
 	}
 	for _, kind := range n.Stats() {
