@@ -39,16 +39,14 @@ type crashRig struct {
 	runs     map[string]int
 }
 
-func runWithCrashRig(t *testing.T, test func(*testing.T, *crashRig)) {
-	natstest.Bubble(t, func(t *testing.T) {
-		r := &crashRig{t: t, dir: t.TempDir(), runs: map[string]int{}}
-		server, err := testbed.Start(t.Context(), testbed.Config{Dir: r.dir})
-		wantError(t, err, nil)
-		t.Cleanup(server.Close)
-		r.server = server
-		r.records = jobstore.New(jobstore.Config{NC: server.Conn(), Cluster: "shop"})
-		test(t, r)
-	})
+func newCrashRig(t *testing.T) *crashRig {
+	r := &crashRig{t: t, dir: t.TempDir(), runs: map[string]int{}}
+	server, err := testbed.Start(t.Context(), testbed.Config{Dir: r.dir})
+	wantError(t, err, nil)
+	t.Cleanup(server.Close)
+	r.server = server
+	r.records = jobstore.New(jobstore.Config{NC: server.Conn(), Cluster: "shop"})
+	return r
 }
 
 func (r *crashRig) join(id string, register func(*cluster.Node)) *cluster.Node {
@@ -195,7 +193,8 @@ func wantGone(t *testing.T, n *cluster.Node, ids ...string) {
 
 func TestCrashRevivesNoFinishedJob(t *testing.T) {
 	natstest.Heavy(t)
-	runWithCrashRig(t, func(t *testing.T, r *crashRig) {
+	natstest.Bubble(t, func(t *testing.T) {
+		r := newCrashRig(t)
 		ctx, worker, web := t.Context(), r.joinWorker("worker"), r.join("web", nil)
 		finished := []string{"quick", "napper", "flaky", "restarted", "resent"}
 		startFlows(t, web, cluster.Any(), "signaled")
@@ -237,7 +236,8 @@ func TestCrashRevivesNoFinishedJob(t *testing.T) {
 
 func TestCrashRevivesNoSeries(t *testing.T) {
 	natstest.Heavy(t)
-	runWithCrashRig(t, func(t *testing.T, r *crashRig) {
+	natstest.Bubble(t, func(t *testing.T) {
+		r := newCrashRig(t)
 		ctx, worker := t.Context(), r.joinWorker("worker")
 		ids := []string{"series", "plain", "sent", "other kind"}
 		start(t, worker, "pending", flow{}, jobs.Coalesce(), cluster.After(day))
@@ -263,7 +263,8 @@ func TestCrashRevivesNoSeries(t *testing.T) {
 // Pages, pushed values and the parts of an input return too, but their keys name the job that has written them.
 func TestNewJobIgnoresTheRevivedEntriesOfItsID(t *testing.T) {
 	natstest.Heavy(t)
-	runWithCrashRig(t, func(t *testing.T, r *crashRig) {
+	natstest.Bubble(t, func(t *testing.T) {
+		r := newCrashRig(t)
 		var steps atomic.Int64
 		ctx := t.Context()
 		worker := r.join("worker", func(n *cluster.Node) {
@@ -300,7 +301,8 @@ func TestNewJobIgnoresTheRevivedEntriesOfItsID(t *testing.T) {
 // No node is left to take the census after the job has finished.
 func TestCrashRevivesNoJobOfAWorkerThatHasLeft(t *testing.T) {
 	natstest.Heavy(t)
-	runWithCrashRig(t, func(t *testing.T, r *crashRig) {
+	natstest.Bubble(t, func(t *testing.T) {
+		r := newCrashRig(t)
 		worker := r.joinWorker("worker")
 		start(t, worker, "unhandled", pay{}) // It keeps the storage block.
 		startFlows(t, worker, cluster.Any(), "quick")
@@ -318,7 +320,8 @@ func TestCrashRevivesNoJobOfAWorkerThatHasLeft(t *testing.T) {
 
 func TestCensusListsAJobThatHasLostItsMessage(t *testing.T) {
 	natstest.Heavy(t)
-	runWithCrashRig(t, func(t *testing.T, r *crashRig) {
+	natstest.Bubble(t, func(t *testing.T) {
+		r := newCrashRig(t)
 		ctx, worker := t.Context(), r.joinWorker("worker")
 		wantError(t, worker.PauseKind(ctx, "flow"), nil)
 		time.Sleep(2 * time.Second)
@@ -336,7 +339,8 @@ func TestCensusListsAJobThatHasLostItsMessage(t *testing.T) {
 // The reconciler shelves a record without searching the queues, so this is also the case of a search that finds nothing.
 func TestWrongCensusCostsNoJob(t *testing.T) {
 	natstest.Heavy(t)
-	runWithCrashRig(t, func(t *testing.T, r *crashRig) {
+	natstest.Bubble(t, func(t *testing.T) {
+		r := newCrashRig(t)
 		ctx, worker := t.Context(), r.joinWorker("worker")
 		startFlows(t, worker, cluster.Any(), "signaled", "sleeper", "parent", "backoff")
 		start(t, worker, "delayed", flow{}, cluster.After(4*time.Minute))
@@ -376,7 +380,8 @@ func TestWrongCensusCostsNoJob(t *testing.T) {
 // The restored job has finished in the history that the nodes have seen, and the new one reuses a sequence of that history.
 func TestCensusIsRestoredWithItsJobs(t *testing.T) {
 	natstest.Heavy(t)
-	runWithCrashRig(t, func(t *testing.T, r *crashRig) {
+	natstest.Bubble(t, func(t *testing.T) {
+		r := newCrashRig(t)
 		ctx, worker, backup := t.Context(), r.joinWorker("worker"), t.TempDir()
 		wantError(t, worker.PauseKind(ctx, "flow"), nil)
 		time.Sleep(2 * time.Second)
@@ -403,7 +408,8 @@ func TestCensusIsRestoredWithItsJobs(t *testing.T) {
 
 func TestCensusRestsInAnIdleCluster(t *testing.T) {
 	natstest.Heavy(t)
-	runWithCrashRig(t, func(t *testing.T, r *crashRig) {
+	natstest.Bubble(t, func(t *testing.T) {
+		r := newCrashRig(t)
 		worker := r.joinWorker("worker")
 		r.join("other", handleEncoding) // It has a reconciler of its own.
 		startFlows(t, worker, cluster.Any(), "signaled", "quick")
@@ -429,7 +435,8 @@ func TestCensusOfALargeBacklog(t *testing.T) {
 
 // testCensusOfBacklog lets jobs finish before, within and behind a backlog that stays.
 func testCensusOfBacklog(t *testing.T, size int) {
-	runWithCrashRig(t, func(t *testing.T, r *crashRig) {
+	natstest.Bubble(t, func(t *testing.T) {
+		r := newCrashRig(t)
 		ctx, worker := t.Context(), r.joinWorker("worker")
 		start(t, worker, "before", flow{}, cluster.After(30*time.Second))
 		for i, items := 0, newItems(size); i < size; i += 1000 {

@@ -14,7 +14,8 @@ import (
 // The bucket is unreadable when the job's check is due.
 func TestFailedReadHidesNoJob(t *testing.T) {
 	natstest.Heavy(t)
-	runWithCrashRig(t, func(t *testing.T, r *crashRig) {
+	natstest.Bubble(t, func(t *testing.T) {
+		r := newCrashRig(t)
 		ctx, worker := t.Context(), r.joinWorker("worker")
 		start(t, worker, "lost", flow{}, cluster.After(5*time.Minute))
 		wantError(t, openStream(t, worker, wire.Later).Purge(ctx), nil)

@@ -23,6 +23,7 @@ var unconfirmedUsers = map[string]string{
 	"dashboard.Inspector.readStream":      "it reads sizes for a warning, and package capacity confirms the stream",
 	"jobs.poller.pollBatch":               "it polls",
 	"jobsearch.Search.openWindow":         "the records are read where the index is missing",
+	"jobstore.Store.hasOutlivedRetention": "it uses only the timestamp of the answer",
 	"keys.Keys.superviseUnserved":         "it polls",
 	"keys.batchReader.readAhead":          "a message that it misses is read again",
 	"keys.dispatcher.isHalfFull":          "it only sets a pace",
