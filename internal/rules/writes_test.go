@@ -30,7 +30,6 @@ var corePublishers = map[string]string{
 	"queue.consumer.requestRelease":    "a notice",
 	"queue.puller.announceActivity":    "a notice",
 	"queue.puller.claimMessages":       "a reply",
-	"queue.consumer.collectClaims":     "a question",
 	"queue.puller.repeatVerdicts":      "acks",
 	"queue.puller.handleHandover":      "a notice",
 	"queue.puller.returnStalled":       "a notice",
