@@ -19,6 +19,7 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/risk"
+	"github.com/catga/catga-go/internal/shutdown"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/dispatch"
@@ -169,7 +170,9 @@ func (k *Keys) drainLanes(ctx context.Context, kind string, expiry time.Time) (e
 			return err
 		case !progress.IsUnfinished(m.Seq, flow.HashOf(flow.LaneOf(m.Header))):
 		case k.View().KnowsKind(kind):
-			err := k.Queue.Move(ctx, k.Queue.Entry(m, stream), msgstore.Any)
+			moving, _, cancel := shutdown.ExtendRelay(ctx, context.Canceled) // The deferred purge confirms the move.
+			err := k.Queue.Move(moving, k.Queue.Entry(m, stream), msgstore.Any)
+			cancel()
 			if err != nil && !errors.Is(err, outcome.ErrDuplicate) {
 				return err
 			}
