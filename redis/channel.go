@@ -38,7 +38,7 @@ func Publish(n *cluster.Node, db *goredis.Client, kind, channel string, opts ...
 // [cluster.Key], a [cluster.Lane], a [cluster.Topic] or [cluster.Subscribers] are sent as durable messages, and all
 // others with [cluster.AtMostOnce].
 func Subscribe(n *cluster.Node, db *goredis.Client, channel string, convert func(payload string) (cluster.Target, cluster.Message)) {
-	cluster.Lead(n, lockName("subscribe", channel), func(ctx context.Context, _ cluster.Term) error {
+	leadBridge(n, lockName("subscribe", channel), func(ctx context.Context) error {
 		log := n.Config().Log
 		sub := awaitSubscription(ctx, log, db, channel)
 		if sub == nil {

@@ -3,10 +3,12 @@ package redis_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -222,5 +224,61 @@ func TestChannels(t *testing.T) {
 	})
 	if len(dead) != 1 || !strings.Contains(dead[0], `"8"`) {
 		t.Errorf("dead letters: %q", dead)
+	}
+}
+
+// fakeStream answers the commands of an import in place of Redis, with one pending entry. Like go-redis, it checks the
+// context only before it sends a command.
+type fakeStream struct {
+	beforeAck func()
+	isAcked   atomic.Bool
+}
+
+func (*fakeStream) DialHook(next goredis.DialHook) goredis.DialHook { return next }
+
+func (*fakeStream) ProcessPipelineHook(next goredis.ProcessPipelineHook) goredis.ProcessPipelineHook {
+	return next
+}
+
+func (s *fakeStream) ProcessHook(goredis.ProcessHook) goredis.ProcessHook {
+	return func(ctx context.Context, cmd goredis.Cmder) error {
+		if read, ok := cmd.(*goredis.XStreamSliceCmd); ok && !s.isAcked.Load() {
+			read.SetVal([]goredis.XStream{{Messages: []goredis.XMessage{{ID: "1-0", Values: map[string]any{"n": "1"}}}}})
+			return nil
+		}
+		if cmd.Name() == "xack" {
+			s.beforeAck()
+			s.isAcked.Store(ctx.Err() == nil)
+		}
+		cmd.SetErr(errors.New("the fake stream has no reply"))
+		return cmd.Err()
+	}
+}
+
+func TestLeaveFinishesTheBatchOfAnImport(t *testing.T) {
+	for delay, wantAck := range map[time.Duration]bool{100 * time.Millisecond: true, time.Minute: false} {
+		natstest.Bubble(t, func(t *testing.T) {
+			acking := make(chan struct{}, 1)
+			stream := &fakeStream{beforeAck: func() {
+				acking <- struct{}{}
+				time.Sleep(delay) // The time is fake.
+			}}
+			db := goredis.NewClient(&goredis.Options{Addr: "127.0.0.1:0"})
+			defer db.Close()
+			db.AddHook(stream)
+			node := newNode(t)
+			redis.Import(node, db, "in", "catga", orderOf)
+			cluster.Handle(node, func(context.Context, *cluster.Msg[order]) error { return nil })
+			join(t, node)
+
+			<-acking
+			began := time.Now()
+			err := node.Leave(t.Context())
+			if took := time.Since(began); err != nil || took > 2500*time.Millisecond || stream.isAcked.Load() != wantAck {
+				t.Errorf("XACK takes %v: Leave returned %v after %v, and acked = %v, want nil within 2.5s and %v",
+					delay, err, took, stream.isAcked.Load(), wantAck)
+			}
+			time.Sleep(delay) // The abandoned call returns, in fake time.
+		})
 	}
 }
