@@ -33,6 +33,7 @@ type Report struct {
 	Blocked map[string]int `json:",omitempty"`
 	// EmptySpreads holds for how long each spread without keys has had none.
 	EmptySpreads map[string]time.Duration `json:",omitempty"`
+	Outboxes     []OutboxReport           `json:",omitempty"`
 }
 
 // Symptoms is what the reports of all nodes show together.
@@ -42,6 +43,7 @@ type Symptoms struct {
 	Differences    []Difference    // sorted by node
 	Blocked        map[string]int  // see Report
 	EmptySpreads   map[string]time.Duration
+	Outboxes       map[string]Outbox // by database
 }
 
 // FailingCallers is an operation that keeps failing. Its Results are the sum of Nodes, with the longest durations.
@@ -96,6 +98,7 @@ func Judge(reports map[string]Report, now time.Time) Symptoms {
 			s.EmptySpreads[name] = max(s.EmptySpreads[name], age)
 		}
 	}
+	s.Outboxes = judgeOutboxes(nodes, reports)
 	s.FailingCallers, s.Differences = judgeCallers(nodes, reports)
 	for _, kind := range slices.Sorted(maps.Keys(s.Work)) {
 		s.Differences = append(s.Differences, compareHandlers(kind, nodes, reports)...)
