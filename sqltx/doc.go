@@ -26,7 +26,8 @@ package sqltx
 
 // Where to look:
 //
-//   - outbox.go writes messages to the table catga_outbox (Send), and monitor.go reports an outbox that nobody drains.
+//   - outbox.go writes messages to the table catga_outbox (Send).
+//   - monitor.go reports an outbox that nobody drains, and backlog.go estimates the age of its oldest row.
 //   - jobs.go starts jobs and finds them in the outbox (StartJob, StartJobs, EnableJobs), and cancel.go cancels them.
 //   - relay.go moves the rows to NATS: poll.go decides when, page.go sends them, and claim.go detects a second relay.
 //   - inbox.go records handled messages in catga_inbox (Once, OnceAs).

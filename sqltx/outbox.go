@@ -84,7 +84,7 @@ func (db *DB) insertMessages(ctx context.Context, tx transaction, packed ...clus
 		}
 		rest = rest[n:]
 	}
-	db.startMonitor(table)
+	db.startMonitor(table).hasSent.Store(true)
 	for _, p := range packed {
 		select {
 		case db.inserted <- checksumOf(p.Data):

@@ -10,6 +10,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/risk"
+	"github.com/catga/catga-go/internal/shutdown"
 )
 
 const (
@@ -30,6 +31,15 @@ const (
 	unsendablePrefix = "unsendable:"
 )
 
+// leadRelay runs the relay for one term, and keeps a database that hangs from delaying Leave.
+func (db *DB) leadRelay(ctx context.Context, term cluster.Term) error {
+	isAbandoned, err := shutdown.RunRelay(db.node.Leaving(), func() error { return db.runRelay(ctx, term) })
+	if isAbandoned {
+		db.log.Warn("the database does not respond, so the node stops without it; the last messages may be sent again")
+	}
+	return err
+}
+
 // runRelay stores committed outbox rows in NATS and then deletes them. It runs on one elected node. If that node
 // crashes between the two steps, its successor sends the rows again and NATS deduplicates them. Deduplication also
 // covers the overlap with a former leader that does not yet know that its term has ended.
@@ -44,7 +54,9 @@ func (db *DB) runRelay(ctx context.Context, term cluster.Term) error {
 	defer func() { _ = sub.Unsubscribe() }()
 	db.claim.Store(r.claim)
 	defer db.claim.Store(nil)
-	db.warnOfUnsendable(ctx)
+	table, _ := db.locateOutbox(ctx)
+	db.startMonitor(table)
+	db.warnOfUnsendable(ctx, table)
 	for lastSuccess := time.Now(); ; {
 		more, err := r.relayPage(ctx)
 		if err == nil {
@@ -105,12 +117,16 @@ func (r *relay) awaitPoll(ctx context.Context) {
 	}
 }
 
-// relayPage moves the oldest rows to NATS, and reports whether more are ready.
+// relayPage moves the oldest rows to NATS, and reports whether more are ready. It finishes the page during Leave.
 func (r *relay) relayPage(ctx context.Context) (more bool, err error) {
 	if err := r.page.read(ctx); err != nil || !r.term.Held() {
 		return false, err
 	}
-	r.page.send(ctx)
+
+	sending, deleting, cancel := shutdown.ExtendRelay(ctx, cluster.ErrLeaving)
+	defer cancel()
+	r.page.send(sending)
+
 	found := map[uint32]bool{}
 	for _, row := range r.page.rows {
 		found[checksumOf(row.Data)] = true
@@ -124,7 +140,7 @@ func (r *relay) relayPage(ctx context.Context) (more bool, err error) {
 		r.claim.renew(ctx)
 		r.lastClaim = time.Now()
 	}
-	removed, err := r.page.removeFinished(ctx)
+	removed, err := r.page.removeFinished(deleting)
 	return r.page.full || removed > 0 && removed < len(r.page.rows), err
 }
 
@@ -143,8 +159,9 @@ func (r *relay) pruneIfDue(ctx context.Context) (more bool) {
 	return more
 }
 
-// warnStalled logs err, if it is not nil, at most once per warnInterval.
+// warnStalled records err, if it is not nil, and logs it at most once per warnInterval.
 func (db *DB) warnStalled(err error) {
+	db.recordFailure(err)
 	if err != nil && time.Since(db.lastWarning) > warnInterval {
 		db.lastWarning = time.Now()
 		db.log.Warn("cannot send committed messages; they remain in catga_outbox", "err", err)
@@ -153,8 +170,7 @@ func (db *DB) warnStalled(err error) {
 
 // warnOfUnsendable reports the rows that earlier relays have set aside. If the query fails, so does the next read, which
 // logs the error.
-func (db *DB) warnOfUnsendable(ctx context.Context) {
-	table, _ := db.locateOutbox(ctx)
+func (db *DB) warnOfUnsendable(ctx context.Context, table outboxTable) {
 	query := table.qualify("SELECT count(*) FROM catga_outbox WHERE subject LIKE '" + unsendablePrefix + "%'")
 	if n, _ := db.queryNumber(ctx, query); n > 0 {
 		db.log.Warn("catga_outbox contains messages that can never be sent; requeue or delete them",

@@ -14,9 +14,17 @@ import (
 )
 
 // New returns an empty database for sql.OpenDB.
-func New() driver.Connector { return &memory{handled: map[string]bool{}} }
+func New() driver.Connector { return NewWithFaults(func(string) error { return nil }) }
+
+// NewWithFaults is like New, but calls before ahead of each statement. If that blocks, so does the statement, whatever
+// its context. If it returns an error, the statement fails.
+func NewWithFaults(before func(statement string) error) driver.Connector {
+	return &memory{before: before, handled: map[string]bool{}}
+}
 
 type memory struct {
+	before func(statement string) error
+
 	mu      sync.Mutex
 	ids     int64
 	outbox  [][]driver.Value // id, subject, message
@@ -33,9 +41,15 @@ type conn struct {
 	handled []string
 }
 
-func (c *conn) Prepare(query string) (driver.Stmt, error) { return &statement{c, query}, nil }
-func (c *conn) Close() error                              { return nil }
-func (c *conn) Begin() (driver.Tx, error)                 { return c, nil }
+func (c *conn) Prepare(query string) (driver.Stmt, error) {
+	if err := c.before(query); err != nil {
+		return nil, err
+	}
+	return &statement{c, query}, nil
+}
+
+func (c *conn) Close() error              { return nil }
+func (c *conn) Begin() (driver.Tx, error) { return c, nil }
 
 func (c *conn) Rollback() error {
 	c.outbox, c.handled = nil, nil
@@ -92,11 +106,16 @@ func (s *statement) Query(args []driver.Value) (driver.Rows, error) {
 		switch {
 		case strings.HasPrefix(s.text, "SELECT id, subject, message FROM catga_outbox"):
 			result.left = append(result.left, row)
+		case strings.HasPrefix(s.text, "SELECT id FROM catga_outbox"):
+			result.left = append(result.left, row[:1])
 		case strings.HasPrefix(s.text, "SELECT substr(message") && bytes.HasPrefix(row[2].([]byte), args[0].([]byte)):
 			result.left = append(result.left, []driver.Value{args[0], row[1], row[0], row[0]})
 		case strings.HasPrefix(s.text, "SELECT message FROM catga_outbox") && row[0] == args[0]:
 			result.left = append(result.left, row[2:])
 		}
+	}
+	if strings.Contains(s.text, "ORDER BY id DESC") {
+		slices.Reverse(result.left)
 	}
 	return result, nil
 }
