@@ -9,6 +9,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/capacity"
+	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/link/presencelink"
 	"github.com/catga/catga-go/internal/nodelocal"
 )
@@ -124,6 +125,15 @@ func (r reading) addOwners(o cluster.Overview) {
 	}
 	for _, e := range o.FailingElections {
 		r.add("catga.leader.failing", 1, "election", e.Name)
+	}
+}
+
+func (r reading) addOutboxes(o cluster.Overview) {
+	outboxes := overview.SymptomsOf(o).Outboxes
+	for _, database := range slices.Sorted(maps.Keys(outboxes)) {
+		if outbox := outboxes[database]; outbox.IsReadable { // A zero would look healthy.
+			r.add("catga.outbox.oldest", outbox.Oldest.Seconds(), "database", database)
+		}
 	}
 }
 
