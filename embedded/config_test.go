@@ -73,6 +73,7 @@ func TestDoubtfulValues(t *testing.T) {
 	for want, c := range map[string]Config{
 		`Token has white space or quotes around it`:          {Addr: ":0", Token: `"t"`},
 		`Cluster.Secret has white space or quotes around it`: {Dir: "d", Cluster: Cluster{Name: "shop", Addr: ":1", Peers: []string{"a:1", "b:1", "c:1"}, Secret: "'s'"}},
+		`copy it unchanged to OldEncryptionKey`:              {Dir: "d", EncryptionKey: `"k"`},
 		`MaxStore is 10: use 0 for the default, or bytes`:    {MaxStore: 10},
 		`MaxMemory is 512: use 0 for the default, or bytes`:  {MaxMemory: 512},
 		`SyncEvery is 5ns: use`:                              {SyncEvery: 5},

@@ -57,6 +57,7 @@ func TestDangerousSettingsAreNotSilent(t *testing.T) {
 		"an address that others reach without login": {begin, Config{Addr: "0.0.0.0:0"}, "other machines can read and write everything"},
 		"an address that others reach with login":    {begin, Config{Addr: "0.0.0.0:0", Token: "open"}, ""},
 		"disk settings without a directory":          {begin, Config{SyncEvery: time.Second}, "Dir is empty, so all data is in memory"},
+		"a token in quotes":                          {begin, Config{Addr: "127.0.0.1:0", Token: `"open"`}, "Token has white space or quotes"},
 		"a loopback address":                         {begin, Config{Addr: "127.0.0.1:0"}, ""},
 	} {
 		text := printed(t, func() { c.do(c.cfg) })
