@@ -40,6 +40,8 @@ type natsSettings struct {
 	JSPrefix  string `json:"jetstream_api_prefix"`
 
 	context string // name of the context that was used, if any
+	// verbatimToken is CATGA_TOKEN as its server uses it, if Token is that value without its quotes.
+	verbatimToken string
 }
 
 // natsField links a field of natsSettings to the flag and the environment variable that the nats command has for it.
@@ -255,6 +257,10 @@ func (s *natsSettings) useServiceVariables() {
 		s.URL = "nats://" + net.JoinHostPort(host, port)
 	}
 	if cmp.Or(s.User, s.Token, s.Creds, s.NKey, s.JWT) == "" {
-		s.Token = setting.Clean(os.Getenv("CATGA_TOKEN"))
+		token := os.Getenv("CATGA_TOKEN")
+		s.Token = setting.Clean(token)
+		if s.Token != "" && s.Token != token {
+			s.verbatimToken = token
+		}
 	}
 }

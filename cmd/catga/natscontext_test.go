@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/binary"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -14,7 +15,9 @@ import (
 
 	"github.com/nats-io/jwt/v2"
 	natsserver "github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
+	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/internal/natstest"
 )
@@ -211,4 +214,28 @@ func TestLogins(t *testing.T) {
 		})
 	}
 	(&shop{url: trusted}).want(t, 3, `read the credentials file: .*missing.creds`, "status", "--creds", "missing.creds")
+}
+
+// With Docker's --env-file, a server has the quotes in its token. With a shell or Compose, it does not.
+func TestQuotedServiceToken(t *testing.T) {
+	natstest.Scenario(t)
+	t.Setenv("CATGA_TOKEN", `"t0ken"`)
+	t.Setenv("NATS_URL", "")
+	for token, want := range map[string]error{`t0ken`: nil, `"t0ken"`: nil, `other`: nats.ErrAuthorization} {
+		url := startServer(t, &natsserver.Options{Authorization: token})
+		t.Setenv("CATGA_ADDR", strings.TrimPrefix(url, "nats://"))
+		var to target
+		to.addFlags(&cobra.Command{})
+		if err := to.root.PersistentFlags().Parse([]string{"--no-context", "--timeout=20s"}); err != nil {
+			t.Fatal(err)
+		}
+
+		nc, err := to.dial(t.Context())
+		if !errors.Is(err, want) {
+			t.Errorf("the server has the token %s: got %v, want %v", token, err, want)
+		}
+		if err == nil {
+			nc.Close()
+		}
+	}
 }
