@@ -30,12 +30,8 @@ func runClient(ctx context.Context, node *cluster.Node, services *presence.Direc
 		return err
 	}
 
-	conn, err := grpc.NewClient("catga:///"+serviceName,
-		grpc.WithResolvers(resolverBuilder{services}),
-		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"round_robin": {}}]}`), // The default uses one server.
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithNoProxy(),
-	)
+	options := append(dialOptions(services), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+	conn, err := grpc.NewClient("catga:///"+serviceName, options...)
 	if err != nil {
 		return err
 	}

@@ -5,14 +5,32 @@ import (
 	"log"
 	"slices"
 	"sync"
+	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/resolver"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/presence"
 )
 
-// resolverBuilder resolves gRPC targets such as "catga:///orders". Pass it to grpc.WithResolvers.
+// dialOptions returns the options with which grpc.NewClient resolves targets such as "catga:///orders".
+func dialOptions(services *presence.Directory[string]) []grpc.DialOption {
+	// If a server returns on its old port, the addresses do not change, so only gRPC's own attempts can find it. By
+	// default, they back off for up to two minutes.
+	reconnect := backoff.DefaultConfig
+	reconnect.MaxDelay = 2 * time.Second
+
+	return []grpc.DialOption{
+		grpc.WithResolvers(resolverBuilder{services}),
+		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"round_robin": {}}]}`), // The default uses one server.
+		// The timeout is gRPC's default, which this option would otherwise clear.
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: 20 * time.Second}),
+	}
+}
+
+// resolverBuilder creates a resolver for each target. Use it through dialOptions.
 type resolverBuilder struct {
 	// services has an entry for each server. The key is the name of the service, and the value is host:port.
 	services *presence.Directory[string]
