@@ -51,3 +51,31 @@ func TestApplyRecoversTheRetryState(t *testing.T) {
 		}
 	}
 }
+
+func TestCoversReadsThePositionAndNotTheTerm(t *testing.T) {
+	p := &Position{
+		ID: "p", At: 6, Newest: 100, Gaps: []Gap{{From: 20, Through: 21}},
+		Marks: map[string]Mark{"key": {From: 5, Count: 2, Attempts: Attempts{Failures: 1}}},
+	}
+	c := &Checkpoint{Term: 7, Positions: map[string]*Position{"kind": p}}
+	for name, test := range map[string]struct {
+		run  Run
+		want bool
+	}{
+		"before the mark":    {Run{Kind: "kind", Position: "p", Key: "key", Seq: 4, Done: true}, true},
+		"at the mark":        {Run{Kind: "kind", Position: "p", Key: "key", Seq: 5, Done: true}, false},
+		"after the position": {Run{Kind: "kind", Position: "p", Seq: 7, Done: true}, false},
+		"a recorded failure": {Run{Kind: "kind", Position: "p", Key: "key", Seq: 5, Attempts: Attempts{Failures: 1}}, true},
+		"a later failure":    {Run{Kind: "kind", Position: "p", Key: "key", Seq: 5, Attempts: Attempts{Failures: 2}}, false},
+		"dropped":            {Run{Kind: "kind", Position: "p", Seq: 20, Done: true}, true},
+		"rewound":            {Run{Kind: "kind", Position: "old", Seq: 7, Done: true}, true},
+		"unsubscribed":       {Run{Kind: "other", Position: "p", Seq: 7, Done: true}, true},
+	} {
+		for _, term := range []uint64{6, 7, 8} {
+			test.run.Term = term
+			if got := c.Covers(test.run); got != test.want {
+				t.Errorf("%s, in term %d: Covers() = %v, want %v", name, term, got, test.want)
+			}
+		}
+	}
+}

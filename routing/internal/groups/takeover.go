@@ -26,8 +26,10 @@ const cautiousPeriod = 2 * time.Second
 // recovering is what a new dispatcher needs until it has caught up with its predecessor.
 type recovering struct {
 	reports       map[request.Node]report
-	lastStarted   uint64 // the last event that may have started before the takeover
-	goneAtStart   uint64 // bounds.Gone at the takeover
+	handedOver    []groupstate.Run // results that are not in the queues; see handover.go
+	lastStarted   uint64           // the last event that may have started before the takeover
+	goneAtStart   uint64           // bounds.Gone at the takeover
+	lastAtStart   uint64           // bounds.Last at the takeover
 	afterCrash    bool
 	caughtUp      bool
 	cautiousUntil time.Time
@@ -55,7 +57,12 @@ func (d *dispatcher) takeOver() error {
 	}
 	d.fence = max(d.fence, c.Fence, uint64(d.clock.Now().UnixMicro()))
 	c.Term, c.Node, c.Fence = d.term.Fence(), d.token, d.fence+reservedFences
-	d.cursor, d.newestSeen, d.goneAtStart, d.behind = d.bounds.Last, d.bounds.Newest, d.bounds.Gone, true
+
+	d.cursor = d.bounds.Last
+	d.newestSeen = d.bounds.Newest
+	d.goneAtStart = d.bounds.Gone
+	d.lastAtStart = d.bounds.Last
+	d.behind = true
 	for _, kind := range slices.Sorted(maps.Keys(c.Positions)) {
 		p := c.Positions[kind]
 		if p.Active = len(d.view.Handlers(kind)) > 0; p.Active {
@@ -171,6 +178,11 @@ func (d *dispatcher) activate(kind string, p *groupstate.Position) error {
 	s.setWorkers(d.view, kind)
 	for n, r := range d.reports {
 		s.recordOffer(s.worker(n), r.Offers[kind])
+		for _, run := range r.Running { // The event just after At needs no mark, so the span omits it.
+			if run.Kind == kind && run.Seq == p.At+1 {
+				d.lastStarted = max(d.lastStarted, min(run.Seq, d.bounds.Last))
+			}
+		}
 	}
 	d.subs = append(d.subs, s)
 	return nil
@@ -223,9 +235,12 @@ func (d *dispatcher) finishTakeover() {
 		d.recordLoss(s, s.missing)
 		s.missing = 0
 	}
+	handedOver := d.dequeueHandovers()
 	for n, r := range d.reports {
 		for _, run := range r.Running {
-			d.awaitRun(n, run)
+			if !handedOver[run.Fence] {
+				d.awaitRun(n, run)
+			}
 		}
 	}
 	d.reports = nil
@@ -258,17 +273,14 @@ func (d *dispatcher) awaitRun(n request.Node, run groupstate.Run) {
 // awaitOvertakenRun is awaitRun for an event that is not the head of its key. Apart from a rewind or a skip, that happens
 // when a subscription that has just become active has an older event of the key. s is nil if its own is inactive.
 func (d *dispatcher) awaitOvertakenRun(n request.Node, run groupstate.Run, s *subscription, k *key) {
-	// The prefix keeps a successor from applying the result, from which it would infer that the older events of the key
-	// are done. It can still tell whether the position has been rewound.
-	const prefix = "~"
 	position, skipped := "", 0
 	if s != nil {
 		if run.Seq < s.start.MarkOf(k.name).From {
 			skipped = 1
 		}
 		s.skipped += skipped
-		if s.running++; strings.TrimPrefix(run.Position, prefix) == s.start.ID {
-			position = prefix + s.start.ID
+		if s.running++; strings.TrimPrefix(run.Position, overtakenPrefix) == s.start.ID {
+			position = overtakenPrefix + s.start.ID
 		}
 	}
 	d.awaitResult(n, run.Fence, position, func(r result) error {
@@ -279,11 +291,18 @@ func (d *dispatcher) awaitOvertakenRun(n request.Node, run groupstate.Run, s *su
 		s.running--
 		s.skipped -= skipped
 		i := slices.IndexFunc(k.lines, func(l *line) bool { return l.sub == s && l.entries[0].seq == run.Seq })
-		if i >= 0 && r.Is == statusDone && position != "" {
+		if i < 0 || position == "" {
+			return nil
+		}
+
+		switch r.Is {
+		case statusDone:
 			d.acknowledge(run.Seq)
 			d.removeEntries(k, k.lines[i], 0, 1)
-			d.dirty = true
+		case statusFailed:
+			k.lines[i].Attempts = r.attemptsAfter(run, d.clock.Now())
 		}
+		d.dirty = true
 		return nil
 	})
 }

@@ -32,3 +32,20 @@ func TestAnUnreadableEventIsLogged(t *testing.T) {
 		}
 	}
 }
+
+func TestAResultThatDoesNotCountForItsDispatcherIsStillFlushed(t *testing.T) {
+	for position, wantReported := range map[string]string{"": "p", overtakenPrefix + "p": overtakenPrefix + "p"} {
+		w := &worker{running: map[runID]*workerRun{}}
+		run, _ := w.registerRun(assignment{Run: groupstate.Run{Term: 1, Position: "p", Seq: 5, Fence: 10}})
+		run.result.Is = statusDone
+		w.finishRun(run)
+		w.awaitResult(query{Term: 2, Fence: 10, Position: position})
+
+		if got := w.runsToFlush()[0]; got.Term != 1 || got.Position != "p" {
+			t.Errorf("after a query for %q, runsToFlush() = %+v, want term 1 and position p", position, got)
+		}
+		if got := w.recentRuns()[0].Position; got != wantReported {
+			t.Errorf("after a query for %q, a report has the position %q, want %q", position, got, wantReported)
+		}
+	}
+}
