@@ -9,7 +9,7 @@ import "github.com/catga/catga-go/routing"
 //		Kind      string
 //		Received  uint64        // attempts started for durable messages
 //		Calls     uint64        // calls and at-most-once messages started
-//		Failed    uint64        // runs that returned an error or panicked
+//		Failed    uint64        // runs that panicked or returned an error, except snoozes and handovers
 //		Retried   uint64        // retries scheduled after a failure
 //		Dead      uint64        // messages that became dead letters on this node
 //		InFlight  int           // handlers that are running now

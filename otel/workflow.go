@@ -26,7 +26,7 @@ func (w workflow) StartStep(ctx context.Context, s jobtrace.Step) (context.Conte
 		attribute.Int("catga.attempt", s.Attempt),
 	))
 	return ctx, func(err error) {
-		recordFailure(span, err)
+		recordFailure(span, ignoreHandover(ctx, err))
 		span.End()
 	}
 }

@@ -33,6 +33,8 @@ type Attempt struct {
 	Number  int  // The first attempt is 1.
 	Yielded bool // whether YieldRun was called for it
 	Skipped bool // whether it has ended without calling the user's function
+
+	HandedOver bool // whether it has given its message back because the node is leaving
 }
 
 // Streak is a period in which most attempts on a node have failed. The zero value means that there is none.
