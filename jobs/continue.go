@@ -1,12 +1,16 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/encoding/codec"
+	"github.com/catga/catga-go/internal/encoding/exactjson"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
 )
@@ -31,7 +35,8 @@ const inputShare = 4
 // Middleware still sees the body of the first message.
 //
 // m must be of the job's kind, and can have a quarter of the size of a NATS message. Otherwise the job fails without a
-// retry.
+// retry. If the present input has a JSON field that m's type lacks, such as one that a newer version of the program has
+// added, that field is lost. The node then logs a warning, once per kind and field.
 func Continue(ctx context.Context, m cluster.Message) error {
 	return runWait(ctx, jobrecord.TypeContinue, "", func(_ context.Context, r *run, _ string) error {
 		body, err := r.encodeInput(m)
@@ -41,6 +46,7 @@ func Continue(ctx context.Context, m cluster.Message) error {
 		if err != nil {
 			return r.stop(cluster.Permanent(describeWait(jobrecord.TypeContinue, "", err)))
 		}
+		r.warnOfDroppedFields(m)
 		r.recordLock <- struct{}{}
 		usage := r.measureUsage()
 		r.unlockRecord()
@@ -51,6 +57,26 @@ func Continue(ctx context.Context, m cluster.Message) error {
 			Uncollected: r.lacksOutcomes(),
 		})
 	})
+}
+
+// warnOfDroppedFields logs the fields of this round's input that the next input m cannot hold. They are not carried over as
+// in package state, because m need not be derived from that input.
+func (r *run) warnOfDroppedFields(m cluster.Message) {
+	switch m.(type) {
+	case cluster.Raw, *cluster.Raw: // The caller has encoded it.
+		return
+	}
+
+	stored := r.passage.body
+	if r.input != nil {
+		stored = cluster.Raw{ContentType: r.input.ContentType, Data: r.input.Bytes()}
+	}
+
+	// Another codec has its own names for the fields.
+	c, err := codec.Of(cmp.Or(r.node.Config().Codec, cluster.JSON), stored.ContentType)
+	if _, isJSON := c.(codec.JSON); isJSON && err == nil {
+		exactjson.ReportUnknown(reflect.TypeOf(m), stored.Data, func(path string) { r.warnDropped(r.begin.Kind + ": " + path) })
+	}
 }
 
 // lacksOutcomes reports whether this round has started or awaited a job whose outcome it has not collected.

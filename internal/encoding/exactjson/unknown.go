@@ -1,0 +1,38 @@
+package exactjson
+
+import (
+	"encoding/json"
+	"reflect"
+)
+
+// ReportUnknown calls onUnknown with the path of each member of stored for which the type t has no field. It skips the
+// types that decode themselves, which may have any use for a member.
+func ReportUnknown(t reflect.Type, stored []byte, onUnknown func(path string)) {
+	reportUnknown(t, "", stored, onUnknown)
+}
+
+func reportUnknown(t reflect.Type, path string, stored []byte, onUnknown func(path string)) {
+	t = derefType(t)
+	if hasMethods(t, unmarshalerType) {
+		return
+	}
+
+	switch kind := t.Kind(); {
+	case kind == reflect.Struct:
+		for name, value := range parseAs[object](stored) {
+			if f, ok := layoutOf(t).lookup(name); ok {
+				reportUnknown(f.typ, joinPath(path, f.name), value, onUnknown)
+			} else {
+				onUnknown(joinPath(path, name))
+			}
+		}
+	case kind == reflect.Map:
+		for _, value := range parseAs[object](stored) {
+			reportUnknown(t.Elem(), path+"[]", value, onUnknown) // Map keys are data, so they do not belong in a log.
+		}
+	case kind == reflect.Slice, kind == reflect.Array:
+		for _, value := range parseAs[[]json.RawMessage](stored) {
+			reportUnknown(t.Elem(), path+"[]", value, onUnknown)
+		}
+	}
+}
