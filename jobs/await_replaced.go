@@ -10,8 +10,8 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// ReplaceFailed and PushOrStart can give an ID to a new job before a waiter has read the outcome of the old one. So they first
-// copy that outcome to an entry of its own, and a waiter remembers the name of the outcome that it waits for.
+// A start can give an ID to a new job or to a series before a waiter has read the outcome of the old job. So it first
+// copies that outcome to an entry of its own, and a waiter remembers the name of the outcome that it waits for.
 
 // preserveOutcome stores the copies for a job that is about to be replaced. newParent is the job that does so, if any.
 func (s *store) preserveOutcome(ctx context.Context, j *record, newParent string) error {
@@ -28,7 +28,7 @@ func (s *store) preserveOutcome(ctx context.Context, j *record, newParent string
 // readAwaited returns the record of the job that had an ID when this job started it or began to wait for it.
 func (r *run) readAwaited(ctx context.Context, id string) (record, error) {
 	j, err := r.readExisting(ctx, id)
-	if outcome.Ignore(err, ErrNotFound) != nil {
+	if outcome.Ignore(err, ErrNotFound, errAwaitsSeries) != nil {
 		return j, err
 	}
 	return r.preferAwaited(ctx, id, r.nameAwaited(&j), j, err)
@@ -57,7 +57,9 @@ func (r *run) nameAwaited(j *record) string {
 // preferAwaited takes the result of reading an ID, and returns the named outcome instead if its job has been replaced. The
 // replacement may be gone too, because its start has failed.
 func (s *store) preferAwaited(ctx context.Context, id, name string, j record, readErr error) (record, error) {
-	if errors.Is(readErr, ErrNotFound) || readErr == nil && j.OutcomeName() != name {
+	isGone := errors.Is(readErr, ErrNotFound) || errors.Is(readErr, errAwaitsSeries)
+	isReplaced := readErr == nil && j.OutcomeName() != name
+	if isGone || isReplaced {
 		if earlier, err := s.records.ReadOutcome(ctx, id, name); err != nil || earlier.IsJob() {
 			return earlier, err
 		}

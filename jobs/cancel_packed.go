@@ -117,6 +117,9 @@ func (s *store) startWithoutMessages(ctx context.Context, starts []cluster.Packe
 		}
 		e.indexes = nil // Merged starts would get a new run in every attempt.
 		err := s.prepareEntry(ctx, e)
+		if e.job.mode != "" && packedjob.IsWaiting(err) { // It waits for a plain job, which this cancellation may have to end.
+			continue
+		}
 		if err == nil && e.pointer.IsPointer() {
 			err = outcome.Ignore(s.enterRun(ctx, e.job, e.pointer), jobrecord.ErrExists)
 		}

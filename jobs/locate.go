@@ -141,7 +141,8 @@ func (s *store) applyOutbox(ctx context.Context, kind, id string) error {
 		}
 		if job, err := s.decodeHead(reply.Job); err == nil && job.mode == "" && job.event.ID == id {
 			_, err := s.createRecord(ctx, job.event)
-			return outcome.Ignore(err, jobrecord.ErrExists, jobrecord.ErrIDInUse, jobrecord.ErrIDReserved)
+			return outcome.Ignore(err, jobrecord.ErrExists, jobrecord.ErrIDInUse, jobrecord.ErrIDReserved,
+				jobrecord.ErrNotStopped, jobrecord.ErrUndoFailed)
 		}
 		if !polls.Wait(ctx) {
 			return fmt.Errorf("the start of the job is committed, but has not left the outbox of database %s: %w",

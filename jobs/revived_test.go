@@ -252,7 +252,7 @@ func TestCrashRevivesNoSeries(t *testing.T) {
 		start(t, worker, "plain", flow{}, jobs.FailIfExists())
 		start(t, worker, "other kind", pay{}, jobs.Coalesce())
 		wantError(t, worker.Send(ctx, cluster.Any(), flow{}, cluster.ID("sent")), nil)
-		wantError(t, jobs.Start(ctx, worker, "pending", cluster.Any(), flow{}), jobrecord.ErrIDInUse)
+		wantError(t, jobs.Start(ctx, worker, "pending", cluster.Any(), pay{}), jobrecord.ErrIDInUse)
 		time.Sleep(time.Second)
 		for _, id := range []string{"series", "plain", "sent"} {
 			wantFlow(t, worker, id, jobs.Done, "true")

@@ -29,7 +29,7 @@ func (r *run) takeTurn(ctx context.Context) (*jobrecord.Body, error) {
 	for {
 		body, err := r.tryTurn(ctx)
 		switch {
-		case errors.Is(err, jobrecord.ErrIDInUse):
+		case errors.Is(err, jobrecord.ErrIDInUse), errors.Is(err, jobrecord.ErrUndoFailed):
 			return nil, cluster.Permanent(fmt.Errorf("jobs: %w", err))
 		case err == nil && body != nil:
 			return body, r.save(ctx, jobrecord.Save{Body: body})
@@ -57,6 +57,9 @@ func (r *run) tryTurn(ctx context.Context) (*jobrecord.Body, error) {
 	p, err := r.readPointer(jobstore.ForUpdate(ctx), r.id, r.begin.Kind)
 	if err != nil {
 		return nil, err
+	}
+	if !p.IsPointer() {
+		return nil, r.followPlainJob(ctx, &p)
 	}
 	runs := &p.Series
 	if !runs.Lists(r.id) {
@@ -94,7 +97,7 @@ func (r *run) tryTurn(ctx context.Context) (*jobrecord.Body, error) {
 	return cmp.Or(runs.Current.Body, r.loaded.Notes.Body).AsBody(), r.records.Write(ctx, &p)
 }
 
-// yieldTurn cancels the run, provided that the pointer which lists the covering run is still current.
+// yieldTurn cancels the run, provided that p, which is the covering job or the pointer that lists it, is still current.
 func (r *run) yieldTurn(ctx context.Context, p *record) error {
 	if err := r.records.Confirm(ctx, p); err != nil {
 		return err

@@ -328,8 +328,8 @@ func TestSeriesMistakes(t *testing.T) {
 			status int
 			text   string
 		}{
-			{jobs.Start(ctx, n, "x", cluster.Any(), reindex{}), http.StatusConflict, "Coalesce or Reusable"},
-			{jobs.Start(ctx, n, "plain", cluster.Any(), reindex{}, jobs.Reusable()), http.StatusConflict, "already used"},
+			{jobs.Start(ctx, n, "x", cluster.Any(), encode{}), http.StatusConflict, "Coalesce or Reusable"},
+			{jobs.Start(ctx, n, "plain", cluster.Any(), encode{}, jobs.Reusable()), http.StatusConflict, "already used"},
 			{jobs.Start(ctx, n, "x", cluster.Any(), encode{}, jobs.Coalesce()), http.StatusConflict, "already used"},
 			{jobs.Start(ctx, n, "", cluster.Any(), reindex{}, jobs.Coalesce()), http.StatusBadRequest, "empty"},
 			{jobs.Start(ctx, n, "y ", cluster.Any(), reindex{}, jobs.Coalesce()), http.StatusBadRequest, "space"},

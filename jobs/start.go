@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -36,6 +37,7 @@ const (
 // after an error. It logs a warning to [cluster.Config.Log] if that job has ended or has another message or key, and
 // returns an error if it has another kind. To get an error for any existing job, pass [FailIfExists]. To rerun a failed
 // job, call [Retry] or pass [ReplaceFailed]. For an ID that can always be started again, pass [Coalesce] or [Reusable].
+// These options may differ from those of earlier calls: without the last two, the latest run of an ID counts as its job.
 //
 // The target and options are those of [cluster.Node.Send], except that a job runs on one node: the target must be
 // [cluster.Any], [cluster.Lane], [cluster.Key] or [cluster.To].
@@ -231,6 +233,9 @@ func (s *store) findRepeated(ctx context.Context, e jobrecord.Start) (record, er
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
 	j, err := s.records.Read(ctx, e.ID)
+	if err == nil {
+		j, err = s.readHolder(ctx, &j, e.Kind)
+	}
 	if err != nil {
 		return record{}, nil
 	}
@@ -252,7 +257,7 @@ func (s *store) createAndSend(ctx context.Context, e jobrecord.Start, m jobrecor
 	for {
 		j, err := s.createRecord(ctx, e)
 		if errors.Is(err, jobrecord.ErrNotStopped) {
-			if _, err = s.awaitLastRun(ctx, e.ID); err == nil {
+			if _, err = s.awaitLastRun(ctx, cmp.Or(j.ID, e.ID)); err == nil {
 				continue
 			}
 		}
@@ -285,7 +290,7 @@ func (s *store) settleSend(ctx context.Context, j record, err error) (record, er
 	return j, err
 }
 
-// createRecord stores the first record of a job. If the ID is taken, it returns the stored record and the refusal.
+// createRecord stores the first record of a job. If the ID is taken, it returns its holder and the refusal.
 func (s *store) createRecord(ctx context.Context, e jobrecord.Start) (record, error) {
 	s.expireInTest(ctx, e.ID)
 	c, err := s.records.TryUpdate(ctx, record{ID: e.ID}, e) // Most IDs are new, so the first attempt saves the read.
@@ -316,6 +321,9 @@ func (s *store) tryUsedID(ctx context.Context, e jobrecord.Start) (record, error
 	}
 	if stored.State != "" && stored.Notes.Incarnation == e.Incarnation && !e.Outbox {
 		return stored, nil // The reply to the write was lost.
+	}
+	if stored.IsSeriesOf(e.Kind) {
+		return s.trySeriesID(ctx, &stored, e)
 	}
 	_, refusal := jobrecord.Apply(&stored, e, s.now())
 	if errors.Is(refusal, jobrecord.ErrExists) || errors.Is(refusal, jobrecord.ErrNotStopped) && !s.hasStopped(ctx, &stored) {

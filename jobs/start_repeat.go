@@ -21,6 +21,9 @@ const transitTime = 500 * time.Millisecond
 // error wraps ErrNotFound if it is too late for that.
 func (s *store) repeatStart(ctx context.Context, j *record, e jobrecord.Start) error {
 	s.reportRepeat(j, e)
+	if j.ID != e.ID { // j is a run of a series, so its message has preceded its record.
+		return nil
+	}
 	input := j.Input
 	if j.HasDigest(e.Digest) { // The caller has the same message, so it can supply what the record has not kept.
 		input = input.Or(e.Input)
@@ -59,7 +62,8 @@ func (s *store) confirmJob(ctx context.Context, j *record) error {
 func (s *store) reportRepeat(j *record, e jobrecord.Start) {
 	isOwn := j.Notes.Incarnation == e.Incarnation || e.Parent != "" && j.IsChildOf(e.Parent, e.ParentIncarnation)
 	isReused := s.warnIfReused(j, e.Digest)
-	hasFailed := j.IsUnsuccessful() && !e.ReplacesFailed && (isReused || !j.Lost) // The same message resumes a lost job.
+	isResumed := j.Lost && j.ID == e.ID && !isReused // The same message resumes a lost job.
+	hasFailed := j.IsUnsuccessful() && !e.ReplacesFailed && !isResumed
 	if (hasFailed || j.State == jobrecord.Done && !isReused) && !isOwn && !e.Expected {
 		s.warnOfEndedID(j)
 	}

@@ -35,12 +35,17 @@ type replaceFailedOption struct{ cluster.SendOption }
 
 // awaitLastRun returns the record under an ID once its job is neither stopping nor undoing.
 func (s *store) awaitLastRun(ctx context.Context, id string) (record, error) {
+	return s.awaitStop(ctx, id, (*record).IsUnsuccessful)
+}
+
+// awaitStop returns the record under an ID once its work has stopped, or isBlocking returns false for it.
+func (s *store) awaitStop(ctx context.Context, id string, isBlocking func(*record) bool) (record, error) {
 	ctx, cancel := jobstore.WithTimeout(ctx)
 	defer cancel()
 	polls := natsio.Retries{First: minPollPause, Max: maxPollPause}
 	for {
 		j, err := s.records.Read(ctx, id)
-		if err != nil || !j.IsUnsuccessful() || s.hasStopped(ctx, &j) {
+		if err != nil || !isBlocking(&j) || s.hasStopped(ctx, &j) {
 			return j, err
 		}
 		if !polls.Wait(ctx) {
@@ -49,7 +54,7 @@ func (s *store) awaitLastRun(ctx context.Context, id string) (record, error) {
 	}
 }
 
-// replaceJob makes one attempt to apply a Start or a Renew to the record under an ID, which may be empty. parent is the
+// replaceJob makes one attempt to apply a replacement to the record under an ID, which may be empty. parent is the
 // job that starts the new one, if any.
 func (s *store) replaceJob(ctx context.Context, last *record, e jobrecord.Replacement, parent string) (record, error) {
 	if last.IsJob() {

@@ -37,6 +37,9 @@ import (
 // the target and the options of the Start that added it, and is never a child job. The body can have a third of the
 // size of a NATS message.
 //
+// If the ID has a job that was started without Coalesce or [Reusable], Start waits until the work of that job has
+// stopped, and replaces it, as described for [ReplaceFailed]. Its outcome becomes that of the first run.
+//
 // Operations other than starting a job reject the option.
 func Coalesce() cluster.SendOption { return newSeriesOption(modeCoalesce) }
 
@@ -66,7 +69,8 @@ func newSeriesOption(mode seriesMode) seriesOption {
 
 func newRunID(seriesID string) string { return seriesID + "#" + rand.Text()[:16] }
 
-// readPointer returns the pointer of the series to which a run belongs, or an empty one that can be written.
+// readPointer returns the pointer of the series to which a run belongs, or an empty one that can be written. If a
+// plain job of the kind has the ID, it returns that job instead.
 func (s *store) readPointer(ctx context.Context, runID, kind string) (record, error) {
 	empty := jobrecord.NewPointer(jobrecord.SeriesIDOf(runID), kind)
 	s.expireInTest(ctx, empty.ID)
@@ -80,8 +84,8 @@ func (s *store) readPointer(ctx context.Context, runID, kind string) (record, er
 	case p.State == "":
 		empty.Revision = p.Revision
 		return empty, nil
-	case p.Kind != empty.Kind:
-		return p, outcome.Conflict(fmt.Errorf("ID %.200s %w by a job of kind %s, not %s", p.ID, jobrecord.ErrIDInUse, p.Kind, empty.Kind))
+	case p.Kind != empty.Kind && p.Kind != kind:
+		return p, outcome.Conflict(fmt.Errorf("ID %.200s %w by a job of kind %s, not %s", p.ID, jobrecord.ErrIDInUse, p.Kind, kind))
 	}
 	return p, nil
 }
@@ -89,8 +93,8 @@ func (s *store) readPointer(ctx context.Context, runID, kind string) (record, er
 // retainForFailedRun keeps a pointer that is about to drop a run for as long as that run can be retried. Without the
 // pointer, the run would not know that a later one has replaced it.
 func (s *store) retainForFailedRun(p, run *record) {
-	if run.IsRetryable() {
-		p.Keep = s.now().Add(jobrecord.LongRetention).UTC()
+	if keep := s.now().Add(jobrecord.LongRetention).UTC(); run.IsRetryable() && keep.After(p.Keep) {
+		p.Keep = keep
 	}
 }
 
@@ -144,7 +148,7 @@ func (s *store) startInSeries(ctx context.Context, req *startRequest) error {
 
 // startRun adds a run to a series. It returns jobrecord.ErrExists if another run covers the start.
 func (s *store) startRun(ctx context.Context, job *packedJob) error {
-	p, vacant, err := s.mergeStart(ctx, job)
+	p, vacant, err := s.mergeAfterPlainJob(ctx, job)
 	if err != nil {
 		return err
 	}
@@ -188,6 +192,12 @@ func (s *store) mergeStart(ctx context.Context, job *packedJob) (_ record, vacan
 		p, err := s.readPointer(jobstore.ForUpdate(ctx), job.event.ID, job.event.Kind)
 		if err != nil || p.Series.Lists(job.event.ID) {
 			return p, false, err
+		}
+		if !p.IsPointer() {
+			if err := s.meetPlainJob(ctx, &p, job); !errors.Is(err, jobstore.ErrConflict) {
+				return p, false, err
+			}
+			continue
 		}
 		covering, err := s.findCoveringRun(ctx, p.Series, job.mode)
 		switch {
@@ -243,7 +253,7 @@ func (s *store) enterRun(ctx context.Context, job *packedJob, p record) error {
 		}
 		var vacant bool
 		if p, vacant, err = s.mergeStart(ctx, job); err != nil || p.Series.Lists(own.ID) {
-			return err
+			return outcome.Ignore(err, jobrecord.ErrNotStopped) // A plain job has taken the ID, and the handler waits for it.
 		}
 		if !vacant { // A run whose handler has begun makes this decision itself.
 			_, err = s.records.Update(ctx, own.ID, jobrecord.Cancel{Matches: (*record).IsUntouched, Reason: mergedReason})

@@ -114,6 +114,7 @@ func listRoundVariants() []variant {
 		inFirstRound("finish", Save{Run: "run", Then: Finish{Result: []byte("1")}}),
 		inFirstRound("renew", Renew{Start: Start{ID: "x", Kind: "k", Incarnation: other, Input: Input{Body: body}}}),
 		constant("replace", Start{ID: "x", Kind: "k", Incarnation: other, ReplacesFailed: true}),
+		constant("begin series", BeginSeries{Incarnation: other}),
 		constant("enlist", Enlist{Kind: "k", Key: "q", Body: body}),
 		constant("push", Push{Incarnation: own, Key: "q"}),
 		constant("linger", Linger{Run: "run", Incarnation: own, For: StopLease}),
@@ -250,7 +251,7 @@ func checkTransition(tr *transition) string {
 	firstSignal, hadSignal := from.Notes.Signals["s"]
 	_, owesValues := to.FindOwedQueue()
 	switch {
-	case (tr.event == "Start" || tr.event == "Renew") && !from.Phase(now).HasStopped():
+	case slices.Contains([]string{"Start", "Renew", "BeginSeries"}, tr.event) && !from.Phase(now).HasStopped():
 		return "a new run waits until the work of the last one has stopped"
 	case from.Run != "" && to.Phase(now).HasStopped() && slices.Contains([]string{"Cancel", "Acknowledge", "Delete"}, tr.event):
 		return "a canceled job has not stopped until its run is released"
@@ -264,7 +265,9 @@ func checkTransition(tr *transition) string {
 		return "another incarnation or a stale run has no effect"
 	case tr.event == "Withdraw" && (hadSignal || from.Flow.CountPending() > 0):
 		return "a start that fails discards no signal or value that was accepted"
-	case tr.event == "Start" || tr.event == "Delete" || tr.event == "Withdraw" || tr.event == "Renew":
+	case tr.event == "BeginSeries" && (to.Series.LatestRun() != "") != from.IsJob():
+		return "a job that becomes a series is its first run"
+	case slices.Contains([]string{"Start", "Delete", "Withdraw", "Renew", "BeginSeries"}, tr.event):
 		return ""
 	case from.IsFinal() && (to.State != from.State || !bytes.Equal(to.Result, from.Result)):
 		return "the outcome of a final job stays"

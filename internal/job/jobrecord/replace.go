@@ -11,12 +11,12 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// This file has what [Start] and [Renew] share when they give the ID of a job that has ended to another one.
+// This file has what [Start], [Renew] and [BeginSeries] share when they give the ID of a job that has ended to another one.
 
 // maxReplaced bounds [Life.Replaced].
 const maxReplaced = 8
 
-// Replacement is a [Start] or a [Renew].
+// Replacement is a [Start], a [Renew] or a [BeginSeries].
 type Replacement interface {
 	Event
 	// WithLetter makes the new record name the dead letter of the old job, so that the reconciler can drop it.
@@ -32,6 +32,12 @@ func (e Start) WithLetter(seq uint64) Replacement {
 // WithLetter implements [Replacement].
 func (e Renew) WithLetter(seq uint64) Replacement {
 	e.Start.letter = seq
+	return e
+}
+
+// WithLetter implements [Replacement].
+func (e BeginSeries) WithLetter(seq uint64) Replacement {
+	e.letter = seq
 	return e
 }
 

@@ -2,11 +2,15 @@ package jobrecord
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/base32"
+	"fmt"
 	"regexp"
 	"strings"
+	"time"
 )
 
-// The state and the kind of a pointer match those of no job, so nodes of every release refuse its ID for a plain one.
+// The state and the kind of a pointer match those of no job, so no release takes it for a plain one.
 const (
 	pointerState      = State("series")
 	pointerKindSuffix = " (started with Coalesce or Reusable)"
@@ -60,6 +64,62 @@ func NewPointer(id, kind string) Record {
 
 // IsPointer reports whether the record is the pointer of a series.
 func (r *Record) IsPointer() bool { return r.State == pointerState }
+
+// IsSeriesOf reports whether the record is the pointer for the runs of a kind.
+func (r *Record) IsSeriesOf(kind string) bool {
+	return r.IsPointer() && r.Kind == kind+pointerKindSuffix
+}
+
+// BeginSeries replaces a plain job whose work has stopped with a pointer. The caller must have stored [Record.AsFirstRun],
+// unless the job was deleted.
+type BeginSeries struct {
+	// Incarnation is that of the pointer. It makes the remaining messages of the job leftovers.
+	Incarnation string
+
+	letter uint64 // see [Replacement]
+}
+
+func (e BeginSeries) apply(r *Record, now time.Time) error {
+	if r.State == "" || r.IsPointer() {
+		return ErrNotFound
+	}
+	if err := r.checkReplaceable(now); err != nil {
+		return err
+	}
+
+	p := NewPointer(r.ID, r.Kind)
+	p.Notes.Incarnation = e.Incarnation
+	p.Letter = e.letter
+	p.Keep = r.keepForMessage(now)
+	if r.IsRetryable() { // Its dead letter may not have been stored yet.
+		p.Keep = now.Add(r.TTL(now)).UTC()
+	}
+	if first := r.AsFirstRun(); first.IsJob() {
+		p.Series.Current.ID = first.ID
+	}
+	*r = p
+	return nil
+}
+
+// AsFirstRun returns the outcome of a plain job that has ended, as the record of a run. The same outcome always gets the
+// same ID, so concurrent starts store one copy.
+func (r *Record) AsFirstRun() Record {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s %d %d", r.OutcomeName(), r.State, r.Created, r.Reopened))
+	run := r.Summarize()
+	run.ID = r.ID + "#" + base32.StdEncoding.EncodeToString(sum[:10])
+	run.Labels = r.Labels
+	run.Key = r.Key
+	run.Digests = r.Digests
+	run.Created = r.Created
+	run.Attempt = r.Attempt
+	run.Attempts = r.Attempts
+	run.Retention = r.Retention
+	run.Deleted = r.Deleted
+	run.Acknowledged = r.State == Canceled // No message has the ID of the copy.
+	run.Notes = Notes{}                    // The waiters know the job by its plain ID.
+	run.Flow.Undo = r.Flow.Undo
+	return run
+}
 
 // LatestRun returns the ID of the run that was added last.
 func (s Series) LatestRun() string { return cmp.Or(s.Next.ID, s.Current.ID) }

@@ -105,6 +105,8 @@ func ListProofs() []Proof {
 // ListUnsimulated returns a phrase of each guarantee that the simulator cannot check.
 func ListUnsimulated() []string {
 	return []string{
+		// A program gives each ID one mode. Package jobs tests the changes in fake time.
+		"The options of `Start` can change",
 		"written in a SQL transaction", // A database does not run in fake time.
 		// The simulator restarts nats-server without package embedded. Package disks tests damage with real processes.
 		"files of one of three embedded servers",
