@@ -40,11 +40,21 @@ type tombstoneEstimate struct {
 // tombstones of deleted keys". It returns "" if NATS does not answer in time.
 func DescribeTombstones(ctx context.Context, nc *nats.Conn, stream string) string {
 	all := natsio.StateOf[tombstoneEstimates](nc)
-	if known, ok := all.byStream.Load(stream); ok && time.Since(known.(tombstoneEstimate).at) < tombstoneEstimateLifetime {
-		return known.(tombstoneEstimate).text
+	if e, ok := all.loadRecent(stream); ok {
+		return e.text
+	}
+
+	if deadline, ok := ctx.Deadline(); ok { // A refused write may still have to make space and be repeated.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
 	}
 
 	latest, _ := all.pending.Do(ctx, stream, func() (tombstoneEstimate, error) {
+		if e, ok := all.loadRecent(stream); ok {
+			return e, nil
+		}
+
 		e := tombstoneEstimate{at: time.Now()}
 		share, err := estimateTombstones(ctx, nc, stream)
 		if err == nil {
@@ -53,12 +63,16 @@ func DescribeTombstones(ctx context.Context, nc *nats.Conn, stream string) strin
 			e.at = e.at.Add(5*sampleTimeout - tombstoneEstimateLifetime) // The next attempt comes sooner.
 		}
 
-		if ctx.Err() == nil {
-			all.byStream.Store(stream, e)
-		}
-		return e, ctx.Err()
+		all.byStream.Store(stream, e)
+		return e, nil
 	})
 	return latest.text
+}
+
+func (all *tombstoneEstimates) loadRecent(stream string) (tombstoneEstimate, bool) {
+	known, _ := all.byStream.Load(stream)
+	e, ok := known.(tombstoneEstimate)
+	return e, ok && time.Since(e.at) < tombstoneEstimateLifetime
 }
 
 // estimateTombstones returns the share of a bucket's bytes that tombstones take.
