@@ -29,7 +29,7 @@ func outboxFindings(s *State) (out []Finding) {
 				"# docs/sql.md explains the warnings in their logs. This shows which node is the relay:\ncatga owners",
 		}
 		if !o.IsReadable {
-			f.Detail = "No node can read catga_outbox, so committed messages stay there."
+			f.Detail = "No node can read catga_outbox, as far as they report, so committed messages may stay there."
 		}
 		f.Detail += describeLastError(s, o.LastError)
 
