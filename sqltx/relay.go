@@ -55,7 +55,7 @@ func (db *DB) runRelay(ctx context.Context, term cluster.Term) error {
 	db.claim.Store(r.claim)
 	defer db.claim.Store(nil)
 	table, _ := db.locateOutbox(ctx)
-	db.startMonitor(table)
+	db.relayMonitor.Do(func() { db.startMonitor(table) })
 	db.warnOfUnsendable(ctx, table)
 	for lastSuccess := time.Now(); ; {
 		more, err := r.relayPage(ctx)
