@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natsio"
 )
 
 // A release must not shorten the deadline of a message that a live node holds. If the consumer lost its leader before the
@@ -20,8 +22,42 @@ const (
 	claimBytes = 8 // one big-endian stream sequence
 )
 
-// collectClaims returns the stream sequences that nodes claim within the given time.
+// collectClaims returns the stream sequences that nodes claim within the given time. If a failover releases the consumer during
+// the longer wait of another release, that one lets it take effect first: see postponeRelease.
 func (c *consumer) collectClaims(ctx context.Context, wait time.Duration) (map[uint64]bool, error) {
+	if isFailover := wait <= releaseDelay/claimShare; isFailover {
+		return c.askForClaims(ctx, wait)
+	}
+
+	touches, err := c.q.NC.SubscribeSync(c.touchSubject())
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = touches.Unsubscribe() }() // It fails only if the connection is closed.
+
+	claimed, err := c.askForClaims(ctx, wait)
+	if err != nil || !hasSeenRelease(touches) {
+		return claimed, err
+	}
+
+	natsio.Sleep(ctx, tickInterval)
+	return c.askForClaims(ctx, wait)
+}
+
+// hasSeenRelease reports whether a subscription has received the touch request that ends a release.
+func hasSeenRelease(touches *nats.Subscription) bool {
+	for {
+		m, err := touches.NextMsg(0)
+		if err != nil {
+			return false
+		}
+		if m.Reply == "" && len(m.Data) == 0 {
+			return true
+		}
+	}
+}
+
+func (c *consumer) askForClaims(ctx context.Context, wait time.Duration) (map[uint64]bool, error) {
 	replies, err := c.q.NC.SubscribeSync(c.q.NC.NewInbox())
 	if err != nil {
 		return nil, err
@@ -50,7 +86,7 @@ func (c *consumer) collectClaims(ctx context.Context, wait time.Duration) (map[u
 	}
 }
 
-// claimMessages answers the question of collectClaims with as many in-flight messages as fit into one reply.
+// claimMessages answers the question of askForClaims with as many in-flight messages as fit into one reply.
 func (p *puller) claimMessages(question *nats.Msg) {
 	if len(p.inFlight) == 0 {
 		return

@@ -13,26 +13,33 @@ import (
 
 // A node dies with the server that led its consumer, so the election and the death each cause a release.
 func TestElectionDoesNotDelayRelease(t *testing.T) {
-	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
-		var ran runs
-		k := ran.kind()
-		k.Name = "k"
-		q := queue.New(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": handler.New(k)}})
-		defer func() { _ = q.Close() }()
-		l.check(q.Prepare(t.Context()))
-		send(t, q, msgstore.Any, "lost")
-		stream, consumer := q.Stream(msgstore.Work), q.Naming.WorkConsumer("k")
-		must(must(l.js.Consumer(t.Context(), stream, consumer)).Next())
-		l.check(q.Start(t.Context()))
+	for name, sinceElection := range map[string]time.Duration{
+		"its release is almost due":        400 * time.Millisecond,
+		"its release is collecting claims": 550 * time.Millisecond,
+	} {
+		t.Run(name, func(t *testing.T) {
+			inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
+				var ran runs
+				k := ran.kind()
+				k.Name = "k"
+				q := queue.New(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": handler.New(k)}})
+				defer func() { _ = q.Close() }()
+				l.check(q.Prepare(t.Context()))
+				send(t, q, msgstore.Any, "lost")
+				stream, consumer := q.Stream(msgstore.Work), q.Naming.WorkConsumer("k")
+				must(must(l.js.Consumer(t.Context(), stream, consumer)).Next())
+				l.check(q.Start(t.Context()))
 
-		l.check(q.NC.Publish("$JS.EVENT.ADVISORY.CONSUMER.LEADER_ELECTED."+stream+"."+consumer, nil))
-		time.Sleep(400 * time.Millisecond) // The release that follows the election is almost due.
-		l.check(q.Release(t.Context(), "k"))
-		time.Sleep(450 * time.Millisecond) // The shortened deadline passes.
-		if n := ran.of("lost"); n != 1 {
-			t.Errorf("the message has run %d times", n)
-		}
-	})
+				l.check(q.NC.Publish("$JS.EVENT.ADVISORY.CONSUMER.LEADER_ELECTED."+stream+"."+consumer, nil))
+				time.Sleep(sinceElection) // The election causes a release after 500 ms.
+				l.check(q.Release(t.Context(), "k"))
+				time.Sleep(450 * time.Millisecond) // The shortened deadline passes.
+				if n := ran.of("lost"); n != 1 {
+					t.Errorf("the message has run %d times", n)
+				}
+			})
+		})
+	}
 }
 
 // The message of a lost node waits for a free slot while others are handled and purged, and then runs immediately.
