@@ -26,6 +26,7 @@ var permanentCitations = []string{
 	"docs/observability.md#metrics",
 	"docs/operations.md",
 	"docs/operations.md#leaf-nodes", // ErrSecondJetStream cites the page for this section.
+	"docs/sql.md",
 	"docs/troubleshooting.md",
 }
 

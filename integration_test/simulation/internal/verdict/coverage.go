@@ -107,7 +107,8 @@ func ListUnsimulated() []string {
 	return []string{
 		// A program gives each ID one mode. Package jobs tests the changes in fake time.
 		"The options of `Start` can change",
-		"written in a SQL transaction", // A database does not run in fake time.
+		"written in a SQL transaction",   // A database does not run in fake time.
+		"lets the relay delete the rows", // Package sqltx tests that with a fake database.
 		// The simulator restarts nats-server without package embedded. Package disks tests damage with real processes.
 		"files of one of three embedded servers",
 		"Two embedded clusters",
