@@ -24,7 +24,7 @@ const (
 	stepStopIntake    = 2
 	stepAwaitHandlers = 4
 	stepConfirm       = 5
-	leaveSteps        = 11
+	leaveSteps        = 12
 )
 
 var allPaths = append(slices.Clone(paths), foreignPath)
