@@ -17,8 +17,8 @@ func reportUnknown(t reflect.Type, path string, stored []byte, onUnknown func(pa
 		return
 	}
 
-	switch kind := t.Kind(); {
-	case kind == reflect.Struct:
+	switch t.Kind() {
+	case reflect.Struct:
 		for name, value := range parseAs[object](stored) {
 			if f, ok := layoutOf(t).lookup(name); ok {
 				reportUnknown(f.typ, joinPath(path, f.name), value, onUnknown)
@@ -26,13 +26,14 @@ func reportUnknown(t reflect.Type, path string, stored []byte, onUnknown func(pa
 				onUnknown(joinPath(path, name))
 			}
 		}
-	case kind == reflect.Map:
+	case reflect.Map:
 		for _, value := range parseAs[object](stored) {
 			reportUnknown(t.Elem(), path+"[]", value, onUnknown) // Map keys are data, so they do not belong in a log.
 		}
-	case kind == reflect.Slice, kind == reflect.Array:
+	case reflect.Slice, reflect.Array:
 		for _, value := range parseAs[[]json.RawMessage](stored) {
 			reportUnknown(t.Elem(), path+"[]", value, onUnknown)
 		}
+	default:
 	}
 }
