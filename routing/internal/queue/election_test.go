@@ -54,6 +54,30 @@ func TestReleaseShortensOnlyUnclaimedDeadlines(t *testing.T) {
 	})
 }
 
+func TestAcksAreRepeatedOnceANewLeaderAcceptsThem(t *testing.T) {
+	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
+		var ran runs
+		k := ran.kind()
+		k.Name = "k"
+		q := queue.New(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": handler.New(k)}})
+		defer func() { _ = q.Close() }()
+		q.AssumeReplicas()
+		l.check(q.Prepare(t.Context()))
+		l.check(q.Start(t.Context()))
+		send(t, q, msgstore.Any, "finished")
+		time.Sleep(3 * time.Second) // The message is acknowledged and purged.
+
+		consumer := q.Stream(msgstore.Work) + "." + q.Naming.WorkConsumer("k")
+		l.check(q.NC.Publish("$JS.EVENT.ADVISORY.CONSUMER.LEADER_ELECTED."+consumer, nil))
+		time.Sleep(400 * time.Millisecond) // A slow leader subscribes only now.
+
+		acks := must(q.NC.SubscribeSync("$JS.ACK.>"))
+		if m, err := acks.NextMsg(time.Second); err != nil || string(m.Data) != "+ACK" {
+			t.Errorf("NextMsg() = %v, %v, want a repeated ack", m, err)
+		}
+	})
+}
+
 // instantsOfARelease recognize the messages of a release.
 var instantsOfARelease = map[string]func(*nats.Msg) bool{
 	"question": func(m *nats.Msg) bool { return strings.Contains(m.Subject, ".touch.WORK.") && m.Reply != "" },

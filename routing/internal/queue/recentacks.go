@@ -12,6 +12,10 @@ import "time"
 // only the messages that are in flight add to them.
 const ackPipeline = 1024
 
+// repeatTicks is at how many ticks the verdicts are sent once more, because a new leader announces itself before it accepts
+// acks. The last one still precedes the effect of the release.
+const repeatTicks = 2
+
 // sentAck is an ack that NATS has not confirmed.
 type sentAck struct {
 	subject string
@@ -50,12 +54,26 @@ func (p *puller) forgetOldAcks() {
 	p.recentAcks.forgetBefore(p.ticks - int(p.config.AckWait/tickInterval))
 }
 
-// repeatVerdicts sends everything again that an election or a reconnect may have dropped.
+// beginRepeats follows an election or a reconnect.
+func (p *puller) beginRepeats() {
+	p.repeatVerdicts()
+	p.repeatsLeft = repeatTicks
+	p.extendAt = time.After(extendAgainDelay)
+}
+
+// continueRepeats is called at each tick.
+func (p *puller) continueRepeats() {
+	if p.repeatsLeft > 0 {
+		p.repeatsLeft--
+		p.repeatVerdicts()
+	}
+}
+
+// repeatVerdicts sends everything again that NATS may have dropped.
 func (p *puller) repeatVerdicts() {
 	for _, sent := range p.recentAcks {
 		_ = p.q.NC.Publish(sent.subject, []byte(ack)) // If the connection is down, the next reconnect repeats it.
 	}
 
 	p.extendDeadlines()
-	p.extendAt = time.After(extendAgainDelay)
 }
