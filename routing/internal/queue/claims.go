@@ -22,8 +22,8 @@ const (
 	claimBytes = 8 // one big-endian stream sequence
 )
 
-// collectClaims returns the stream sequences that nodes claim within the given time. If a failover releases the consumer during
-// the longer wait of another release, that one lets it take effect first: see postponeRelease.
+// collectClaims returns the stream sequences that nodes claim within the given time. A slow release would overwrite the short
+// deadlines of a failover that happens during its wait, so it lets them pass and asks again: see postponeRelease.
 func (c *consumer) collectClaims(ctx context.Context, wait time.Duration) (map[uint64]bool, error) {
 	if isFailover := wait <= releaseDelay/claimShare; isFailover {
 		return c.askForClaims(ctx, wait)

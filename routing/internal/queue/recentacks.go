@@ -2,7 +2,7 @@ package queue
 
 import "time"
 
-// An ack has no reply, because a round trip for each would halve the throughput. An election drops the acks that the former
+// An ack has no reply, which saves a round trip for each message. An election drops the acks that the former
 // leader has not replicated, and a reconnect those that were in transit. The release that follows would then run finished
 // messages again, so a puller remembers its latest acks and repeats them first.
 //
@@ -12,8 +12,8 @@ import "time"
 // only the messages that are in flight add to them.
 const ackPipeline = 1024
 
-// repeatTicks is at how many ticks the verdicts are sent once more, because a new leader announces itself before it accepts
-// acks. The last one still precedes the effect of the release.
+// repeatTicks is the number of ticks that send the verdicts again, because a new leader announces itself before it accepts
+// acks. The last of those ticks still precedes the effect of the release.
 const repeatTicks = 2
 
 // sentAck is an ack that NATS has not confirmed.
