@@ -126,7 +126,7 @@ func (c *churn) perform(op program.Op) {
 	}
 }
 
-// finish lets all named pods return and receive what waits for them, and then stops everything.
+// finish lets all named pods return and receive their backlogs, and then stops everything.
 func (c *churn) finish() {
 	c.limitConsumers(100)
 	for _, op := range c.world.Ops {

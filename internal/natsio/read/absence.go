@@ -19,7 +19,7 @@ import (
 //   - A last message that precedes a sequence shows that none follows.
 
 // ErrUnreadable means that a stream has a message which its server has failed to return. It is transient.
-var ErrUnreadable = errors.New("the NATS server cannot read a stored message: check its log, its disk and its limit of open files")
+var ErrUnreadable = errors.New("the NATS server cannot read from its storage: check its log, its disk and its limit of open files")
 
 // anySubject matches every subject of a cluster. For ">", the server would look only at the last sequence.
 const anySubject = "*.>"
