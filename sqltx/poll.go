@@ -5,6 +5,8 @@ import (
 	"hash/crc32"
 	"slices"
 	"time"
+
+	"github.com/catga/catga-go/internal/natsio"
 )
 
 // This file decides when the relay reads the outbox. It has no clock and does no I/O.
@@ -76,8 +78,9 @@ func (s *pollSchedule) nextPoll() time.Time {
 		latest = laterOf(latest, s.expected[n-1].at)
 	}
 	age := s.lastPoll.Sub(latest)
-	pause := max(minPollInterval, min(age/2, busyPollInterval), (age-busyPeriod)/3)
-	return laterOf(s.allowed, s.lastPoll.Add(min(pause, idlePollInterval)))
+	busyPause := natsio.DelayByAge(age, 2, minPollInterval, busyPollInterval)
+	pause := natsio.DelayByAge(age-busyPeriod, 3, busyPause, idlePollInterval)
+	return laterOf(s.allowed, s.lastPoll.Add(pause))
 }
 
 func laterOf(a, b time.Time) time.Time {

@@ -98,7 +98,7 @@ func listPaths(n *cluster.Node, nodeIDs []string) map[string]path {
 		"group": {send: func(ctx context.Context, i item) error { return n.Publish(ctx, paid(i), cluster.OrderingKey(keyOf(i))) }},
 		"foreign stream": {send: func(ctx context.Context, i item) error {
 			data, _ := json.Marshal(i) // An item has only a string and a number.
-			return natsio.RetryTransient(ctx, func(ctx context.Context) error {
+			return natsio.Retry(ctx, nil, func(ctx context.Context) error {
 				_, err := js.Publish(ctx, "orders."+keyOf(i), data, jetstream.WithMsgID(fmt.Sprint(i.Seq)))
 				return err
 			})

@@ -155,7 +155,7 @@ func createForeignStream(ctx context.Context, nc *nats.Conn) error {
 	js, _ := jetstream.New(nc) // Only options can make it fail.
 	cfg := jetstream.StreamConfig{Name: foreignSource.Stream, Subjects: []string{foreignSource.Subject}, Replicas: 3}
 
-	return natsio.RetryTransient(ctx, func(ctx context.Context) error {
+	return natsio.Retry(ctx, nil, func(ctx context.Context) error {
 		_, err := js.CreateStream(ctx, cfg)
 		return err
 	})

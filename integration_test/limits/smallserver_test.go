@@ -195,7 +195,7 @@ func TestWorkContinuesBesideAFullServer(t *testing.T) {
 		})
 	}
 	useEveryPath := func(n *cluster.Node, round string) {
-		foreign := natsio.RetryTransient(l.ctx(), func(ctx context.Context) error {
+		foreign := natsio.Retry(l.ctx(), nil, func(ctx context.Context) error {
 			_, err := l.operator.Publish(ctx, orders.Subject, fmt.Appendf(nil, `{"Name":"foreign%s"}`, round))
 			return err
 		})

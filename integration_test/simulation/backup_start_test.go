@@ -36,7 +36,7 @@ func (w *world) loseTwoDisks(b *backup) error {
 	defer cancel()
 	js, _ := jetstream.New(w.server.Conn()) // Only options can make it fail.
 	newer := jetstream.StreamConfig{Name: "NEWER", Replicas: w.Servers, MaxBytes: 1 << 20}
-	err := natsio.RetryTransient(ctx, func(ctx context.Context) error {
+	err := natsio.Retry(ctx, nil, func(ctx context.Context) error {
 		_, err := js.CreateStream(ctx, newer)
 		return err
 	})
@@ -47,7 +47,7 @@ func (w *world) loseTwoDisks(b *backup) error {
 	if err := w.startWithBackup(b, 20*time.Second); err != nil {
 		return err
 	}
-	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
+	err = natsio.Retry(ctx, nil, func(ctx context.Context) error {
 		_, err := js.Stream(ctx, newer.Name)
 		return err
 	})

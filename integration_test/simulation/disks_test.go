@@ -119,7 +119,7 @@ func nameRecentStream(n int) string { return fmt.Sprint("RECENT", n) }
 func createRecentStreams(ctx context.Context, js jetstream.JetStream) (err error) {
 	for n := 0; n < recentStreams && err == nil; n++ {
 		config := jetstream.StreamConfig{Name: nameRecentStream(n), Replicas: 3, MaxBytes: 1 << 20}
-		err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
+		err = natsio.Retry(ctx, nil, func(ctx context.Context) error {
 			if _, err := js.CreateStream(ctx, config); err != nil {
 				return err
 			}
@@ -133,7 +133,7 @@ func createRecentStreams(ctx context.Context, js jetstream.JetStream) (err error
 // readLastSequences covers the streams that have three replicas on disk.
 func readLastSequences(ctx context.Context, js jetstream.JetStream) (map[string]uint64, error) {
 	sequences := map[string]uint64{}
-	return sequences, natsio.RetryTransient(ctx, func(ctx context.Context) error {
+	return sequences, natsio.Retry(ctx, nil, func(ctx context.Context) error {
 		streams := js.ListStreams(ctx)
 		for info := range streams.Info() {
 			if info.Config.Replicas >= 3 && info.Config.Storage == jetstream.FileStorage {

@@ -169,7 +169,7 @@ func awaitHealth(ctx context.Context, s *embedded.Server) error {
 
 func findLostMessages(ctx context.Context, js jetstream.JetStream, stored []storedMessage) (lost []storedMessage, err error) {
 	for _, r := range stored {
-		err := natsio.RetryTransient(ctx, func(ctx context.Context) error {
+		err := natsio.Retry(ctx, nil, func(ctx context.Context) error {
 			stream, err := js.Stream(ctx, r.stream)
 			if err != nil {
 				return err

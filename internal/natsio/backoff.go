@@ -1,6 +1,7 @@
 package natsio
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"time"
@@ -19,42 +20,67 @@ type Retries struct {
 	// Pacer is set for an operation that every node performs, and nil for one whose load does not grow with the cluster.
 	Pacer *Pacer
 
-	doubling backoff.ExponentialBackOff
-	retryAt  time.Time // when the latest delay has ended, or zero before the first failure
+	failures     int
+	failingSince time.Time
+	attemptAt    time.Time // when the current attempt has begun, or zero if that is unknown
 }
 
 // Next records a failure, and returns the delay before the next attempt.
 func (r *Retries) Next(ctx context.Context) time.Duration {
-	delay, pause := r.planRetry(ctx)
+	delay, pause := r.planRetry(ctx, 0)
 	return delay + pause
 }
 
 // Wait records a failure, and sleeps until the next attempt. It returns false if ctx is done first.
-func (r *Retries) Wait(ctx context.Context) bool {
-	delay, pause := r.planRetry(ctx)
+func (r *Retries) Wait(ctx context.Context) bool { return r.waitAtLeast(ctx, 0) }
+
+func (r *Retries) waitAtLeast(ctx context.Context, least time.Duration) bool {
+	delay, pause := r.planRetry(ctx, least)
 	return Sleep(ctx, delay) && r.Pacer.sleep(ctx, pause)
 }
 
 // Reset records a success.
-func (r *Retries) Reset() { r.retryAt = time.Time{} }
+func (r *Retries) Reset() {
+	r.failures = 0
+	r.attemptAt = time.Time{}
+}
 
-func (r *Retries) planRetry(ctx context.Context) (delay, pause time.Duration) {
-	if r.retryAt.IsZero() {
-		r.retryAt = time.Now()
-		r.doubling = backoff.ExponentialBackOff{InitialInterval: r.First, MaxInterval: r.Max, Multiplier: 2, Clock: backoff.SystemClock}
-		r.doubling.Reset()
+func (r *Retries) planRetry(ctx context.Context, least time.Duration) (delay, pause time.Duration) {
+	now := time.Now()
+	if r.failures == 0 {
+		r.failingSince = now
 	}
 
-	delay = r.doubling.NextBackOff()
+	delay = DelayByCount(r.failures, r.First, r.Max)
 	if r.IsGradual {
-		delay = min(delay, max(r.doubling.GetElapsedTime()/4, r.First))
+		delay = DelayByAge(now.Sub(r.failingSince), 4, r.First, delay)
 	}
-	delay = Jitter(delay)
+	delay = Jitter(max(delay, least))
+	r.failures++
 
-	attempt := max(time.Since(r.retryAt), 0)
+	attempt := max(now.Sub(cmp.Or(r.attemptAt, now)), 0)
 	pause = r.Pacer.planPause(ctx, attempt+delay)
-	r.retryAt = time.Now().Add(delay + pause)
+	r.attemptAt = now.Add(delay + pause)
 	return delay, pause
+}
+
+// DelayByCount is the exponential backoff of [Retries] for a caller that counts its failures itself. It returns first
+// doubled n times, but at most limit.
+func DelayByCount(n int, first, limit time.Duration) time.Duration {
+	doubling := backoff.ExponentialBackOff{InitialInterval: first, MaxInterval: limit, Multiplier: 2, Clock: backoff.SystemClock}
+	doubling.Reset()
+
+	delay := doubling.NextBackOff()
+	for ; n > 0 && delay < limit; n-- {
+		delay = doubling.NextBackOff()
+	}
+	return min(delay, limit)
+}
+
+// DelayByAge is the gradual backoff of [Retries] for a caller that knows only how long a condition has lasted, such as
+// from a stored time. It returns age/divisor, but at least first and at most limit.
+func DelayByAge(age time.Duration, divisor int, first, limit time.Duration) time.Duration {
+	return min(max(age/time.Duration(divisor), first), limit)
 }
 
 // Sleep sleeps for d. It returns false if ctx is done first.

@@ -41,7 +41,7 @@ func TestFullness(t *testing.T) {
 		}
 		synctest.Test(t, func(t *testing.T) {
 			attempts := 0
-			_ = RetryTransient(t.Context(), func(context.Context) error {
+			_ = Retry(t.Context(), nil, func(context.Context) error {
 				if attempts++; attempts == 10 {
 					return nil
 				}

@@ -3,7 +3,6 @@ package natsio
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -17,28 +16,84 @@ const (
 	defaultRetryTimeout = 30 * time.Second // Applies if the context has no deadline.
 	// RetryDelay is the pause between two attempts of a request.
 	RetryDelay = 50 * time.Millisecond
-
-	// maxFullServers is how many full servers a stream can have beside a working quorum. Each steps down when it refuses a
-	// write, so the next attempt reaches another one.
-	maxFullServers = 2
+	// maxOperationDelay caps the pause under [ManyRequests].
+	maxOperationDelay = time.Second
 )
 
-// RetryTransient retries a request while it fails with a transient error, such as during a server restart or a leader
-// election. It gives up when ctx is done, or after 30 s if ctx has no deadline. Each attempt has the timeout of
-// [WithIdleTimeout].
-func RetryTransient(ctx context.Context, request func(context.Context) error) error {
-	return retryWithTimeouts(ctx, nil, 1, nil, "", request)
+// Retry repeats a request while it fails with a transient error, such as during a server restart or a leader election. It
+// gives up when ctx is done, or after 30 s if ctx has no deadline. Each attempt has the timeout of [WithIdleTimeout].
+//
+// The [Pacer] of nc slows the retries, unless ctx is [Unpaced]. Pass a nil connection for a request to another node,
+// whose failure says nothing about NATS. At most one option applies.
+func Retry(ctx context.Context, nc *nats.Conn, request func(context.Context) error, option ...RetryOption) error {
+	var o RetryOption
+	if len(option) > 0 {
+		o = option[0]
+	}
+
+	_, hasDeadline := ctx.Deadline()
+	if o.style == onlyUnanswered && !hasDeadline {
+		return request(ctx)
+	}
+
+	began := time.Now()
+	attempts := newAttempts(o)
+	retries := Retries{First: RetryDelay, Max: RetryDelay, attemptAt: began}
+	if o.style == manyRequests {
+		retries.Max = maxOperationDelay
+	}
+
+	for {
+		next, err := attempts.run(ctx, request)
+		if next == finish {
+			return err
+		}
+
+		if nc != nil {
+			retries.Pacer = PacerOf(nc) // A request that succeeds does not pay for this lookup.
+		}
+		if next == retryNow {
+			retries.attemptAt = time.Now()
+		} else if !retries.waitAtLeast(ctx, attempts.minDelay(ctx)) {
+			return AddContextError(ctx, err)
+		}
+
+		if !hasDeadline && time.Since(began) > defaultRetryTimeout {
+			return err
+		}
+	}
 }
 
-// Retry is [RetryTransient] for a request that every node makes.
-func (p *Pacer) Retry(ctx context.Context, request func(context.Context) error) error {
-	return retryWithTimeouts(ctx, p, 1, nil, "", request)
+// RetryOption adapts [Retry] to a request for which the default does not work.
+type RetryOption struct {
+	style   retryStyle
+	watcher WriteWatcher
+	subject string
 }
 
-// RetryLargeRead is like RetryTransient for replies that may be large: the timeout doubles after each attempt that
-// times out.
-func RetryLargeRead(ctx context.Context, request func(context.Context) error) error {
-	return retryWithTimeouts(ctx, nil, 2, nil, "", request)
+type retryStyle int
+
+const (
+	largeReply retryStyle = iota + 1
+	manyRequests
+	onlyUnanswered
+	watchedWrite
+)
+
+// LargeReply doubles the timeout after each attempt that times out.
+func LargeReply() RetryOption { return RetryOption{style: largeReply} }
+
+// ManyRequests is for an operation whose requests have their own timeouts. Its attempts have none, and back off
+// exponentially. See also [FailFast].
+func ManyRequests() RetryOption { return RetryOption{style: manyRequests} }
+
+// OnlyUnanswered repeats a read only if it gets no answer, so that one lost request does not take the whole deadline of
+// ctx. The timeout doubles, because the answer may be a long list. Without a deadline, there is one attempt.
+func OnlyUnanswered() RetryOption { return RetryOption{style: onlyUnanswered} }
+
+// WatchedWrite repeats a write to subject as soon as w aborts it.
+func WatchedWrite(w WriteWatcher, subject string) RetryOption {
+	return RetryOption{style: watchedWrite, watcher: w, subject: subject}
 }
 
 // WriteWatcher tracks pending writes, and aborts those that it knows to be lost.
@@ -47,61 +102,6 @@ type WriteWatcher interface {
 	RemoveWrite(id uint64)
 	// RetryDelay returns the least delay before a failed write is sent again.
 	RetryDelay(ctx context.Context) time.Duration
-	Pacer() *Pacer
-}
-
-// RetryWatched is like RetryTransient for a write to subject, and repeats an attempt as soon as w aborts it.
-func RetryWatched(ctx context.Context, w WriteWatcher, subject string, write func(context.Context) error) error {
-	return retryWithTimeouts(ctx, w.Pacer(), 1, w, subject, write)
-}
-
-// retryWithTimeouts multiplies the timeout by growth after each attempt that times out. If r is not nil, it may abort
-// an attempt to write to subject.
-func retryWithTimeouts(ctx context.Context, pacer *Pacer, growth time.Duration, r WriteWatcher, subject string,
-	request func(context.Context) error,
-) error {
-	end := time.Now().Add(defaultRetryTimeout)
-	withTimeout := withIdleTimeout
-	if r != nil { // A write is a single request.
-		withTimeout = context.WithTimeout
-	}
-	fullServers := 0
-	for wait := RequestTimeout; ; {
-		began := time.Now()
-		once, cancel := withTimeout(ctx, wait)
-		delay := RetryDelay
-		var err error
-		if r == nil {
-			err = request(once)
-		} else {
-			id := r.AddWrite(once, cancel, subject)
-			err = request(once)
-			r.RemoveWrite(id)
-			if err != nil {
-				delay = max(delay, r.RetryDelay(ctx))
-			}
-		}
-		aborted := err != nil && errors.Is(once.Err(), context.Canceled) && ctx.Err() == nil
-		if once.Err() != nil {
-			wait = min(growth*wait, defaultRetryTimeout)
-		}
-		cancel()
-		permanent := IsPermanent(err)
-		if FullnessOf(err) == ServerFull {
-			fullServers++
-			permanent = fullServers > maxFullServers
-		}
-		if aborted { // The caller has canceled nothing, so it must not see context.Canceled.
-			err = fmt.Errorf("%w on %s (%w)", ErrNoAnswer, subject, context.DeadlineExceeded)
-		} else if err == nil || permanent {
-			return err
-		} else if !Backoff(ctx, delay) || !pacer.Pause(ctx, began) {
-			return AddContextError(ctx, err)
-		}
-		if _, ok := ctx.Deadline(); !ok && time.Now().After(end) {
-			return err
-		}
-	}
 }
 
 // IsPermanent reports whether retrying a request cannot help. A full stream needs a special case, because it has the same

@@ -71,7 +71,8 @@ func ServeIdentity(ctx context.Context, i *instance.Instance) {
 		if !i.NATS.JetStreamIsCurrent() { // The backoff begins once the cluster has formed.
 			began = time.Now()
 		}
-		if !natsio.Sleep(ctx, min(minIdentityDelay+time.Since(began)/4, maxIdentityDelay)) {
+		backoff := natsio.DelayByAge(time.Since(began), 4, 0, maxIdentityDelay-minIdentityDelay)
+		if !natsio.Sleep(ctx, minIdentityDelay+backoff) {
 			return
 		}
 		isChoosing.Store(i.NATS.JetStreamIsLeader())

@@ -129,7 +129,7 @@ func (c *copier) removeLeftovers(ctx context.Context) error {
 		return err
 	}
 	for _, name := range leftovers {
-		err := natsio.RetryTransient(ctx, func(ctx context.Context) error { return c.to.DeleteStream(ctx, name) })
+		err := natsio.Retry(ctx, c.to.Conn(), func(ctx context.Context) error { return c.to.DeleteStream(ctx, name) })
 		if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
 			return err
 		}

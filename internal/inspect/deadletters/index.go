@@ -223,9 +223,9 @@ func (d *Letters) readInfo(ctx context.Context, opts ...jetstream.StreamInfoOpt)
 	if err != nil {
 		return nil, err
 	}
-	err = natsio.RetryLargeRead(ctx, func(ctx context.Context) (err error) {
+	err = natsio.Retry(ctx, d.NC, func(ctx context.Context) (err error) {
 		info, err = read.CurrentInfo(ctx, js, d.Stream, opts...)
 		return err
-	})
+	}, natsio.LargeReply())
 	return info, err
 }

@@ -23,10 +23,10 @@ func (d *Letters) CountRecent(ctx context.Context, kind string, since time.Time)
 	var last read.Message
 	first, err := d.readFromLeader(ctx, read.Query{StartTime: &since, NextBySubj: subject})
 	if err == nil {
-		err = natsio.RetryLargeRead(ctx, func(ctx context.Context) (err error) {
+		err = natsio.Retry(ctx, d.NC, func(ctx context.Context) (err error) {
 			last, _, err = read.Last(ctx, d.NC, d.Stream, subject)
 			return err
-		})
+		}, natsio.LargeReply())
 	}
 	if errors.Is(err, outcome.ErrNoDeadLetter) || err == nil && last.Seq < first.Seq {
 		return Recent{}, nil

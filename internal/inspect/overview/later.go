@@ -114,9 +114,11 @@ func (r laterReader) addDue(ctx context.Context, due waiting.Backlogs, stream, f
 	default:
 		next = c.Delivered.Stream + 1
 	}
-	info, err := natsio.RepeatUnanswered(ctx, func(ctx context.Context) (*jetstream.StreamInfo, error) {
-		return read.Info(ctx, r.js, stream, filter)
-	})
+	var info *jetstream.StreamInfo
+	err := natsio.Retry(ctx, r.js.Conn(), func(ctx context.Context) (err error) {
+		info, err = read.Info(ctx, r.js, stream, filter)
+		return err
+	}, natsio.OnlyUnanswered())
 	if err != nil {
 		return err
 	}

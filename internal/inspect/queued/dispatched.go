@@ -123,7 +123,7 @@ func (q *dispatchedQueue) remove(ctx context.Context, ms []Message) (int, error)
 const refusalWait = 10 * time.Millisecond
 
 func (q *dispatchedQueue) withdraw(ctx context.Context, seqs []uint64) (w Withdrawal, err error) {
-	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
+	err = natsio.Retry(ctx, nil, func(ctx context.Context) error {
 		w, err = q.Dispatchers.Withdraw(ctx, q.subject, seqs)
 		return err
 	})
@@ -169,7 +169,7 @@ func (q *dispatchedQueue) removeInBulk(ctx context.Context) error {
 	}
 	var progress flow.Progress // The zero value has every message as unfinished.
 	if err == nil && q.name.family == wire.LaneQueue {
-		err = natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
+		err = natsio.Retry(ctx, q.NC, func(ctx context.Context) (err error) {
 			progress, err = flow.ReadProgress(ctx, q.NC, q.Cluster, q.name.part)
 			return err
 		})
@@ -184,7 +184,7 @@ func (q *dispatchedQueue) removeInBulk(ctx context.Context) error {
 
 func (q *dispatchedQueue) makeDue(ctx context.Context, m Message) (ok bool, err error) {
 	var noDispatcher error // Retrying cannot help.
-	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
+	err = natsio.Retry(ctx, nil, func(ctx context.Context) error {
 		if ok, err = q.Dispatchers.EndBackoff(ctx, q.subject, m.Seq); errors.Is(err, outcome.ErrNoHandler) {
 			noDispatcher, err = err, nil
 		}

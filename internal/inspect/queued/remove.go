@@ -117,7 +117,7 @@ type timedMessage struct {
 // expediteUndos ends the backoffs of the messages that have stayed for the undos of their jobs. If they moved any earlier,
 // a purge would count them again downstream. After an error, the reconciler of package jobs does this.
 func (s *scan) expediteUndos(ctx context.Context) {
-	_ = writeConcurrently(ctx, s.undoing, func(ctx context.Context, m timedMessage) error {
+	_ = writeConcurrently(ctx, s.NC, s.undoing, func(ctx context.Context, m timedMessage) error {
 		_, err := m.queue.makeDue(ctx, m.Message)
 		return err
 	})
@@ -139,7 +139,7 @@ func (s *scan) cancelJobs(ctx context.Context, ms []Message) (reports map[uint64
 	reports = map[uint64]jobstore.DropReport{}
 	began := s.Jobs.Now()
 	var mu sync.Mutex
-	return reports, writeConcurrently(ctx, candidates, func(ctx context.Context, m Message) error {
+	return reports, writeConcurrently(ctx, s.NC, candidates, func(ctx context.Context, m Message) error {
 		report, err := s.Jobs.ReportDrop(ctx, m.ID, m.Kind, m.Header, began)
 		mu.Lock()
 		defer mu.Unlock()
@@ -180,15 +180,15 @@ func deleteTimed(ctx context.Context, nc *nats.Conn, stream string, seqs []uint6
 
 // purgeBefore removes the messages of a span before a sequence, which must not be 0.
 func purgeBefore(ctx context.Context, nc *nats.Conn, in span, seq uint64) error {
-	return natsio.RetryTransient(ctx, func(ctx context.Context) error {
+	return natsio.Retry(ctx, nc, func(ctx context.Context) error {
 		_, err := write.Purge(ctx, nc, in.stream, in.subject, seq)
 		return err
 	})
 }
 
 // writeConcurrently calls write for the values in about their order, with retries. It stops at the first error.
-func writeConcurrently[T any](ctx context.Context, all []T, write func(context.Context, T) error) error {
+func writeConcurrently[T any](ctx context.Context, nc *nats.Conn, all []T, write func(context.Context, T) error) error {
 	return flight.ForEach(maxConcurrentWrites, len(all), func(i int) error {
-		return natsio.RetryTransient(ctx, func(ctx context.Context) error { return write(ctx, all[i]) })
+		return natsio.Retry(ctx, nc, func(ctx context.Context) error { return write(ctx, all[i]) })
 	})
 }

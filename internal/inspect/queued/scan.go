@@ -132,7 +132,7 @@ func (s *scan) listParts(ctx context.Context, family wire.Family) ([]string, err
 // listStored returns the queues of a family for which a stream holds messages. If only is set, it omits the others.
 func (s *scan) listStored(ctx context.Context, stream wire.Stream, family wire.Family, only string) (parts []string, err error) {
 	var info *jetstream.StreamInfo
-	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
+	err = natsio.Retry(ctx, s.NC, func(ctx context.Context) error {
 		info, err = read.Info(ctx, s.JS, s.Cluster.Stream(stream), s.Cluster.Subject(family, ">"))
 		return err
 	})
@@ -163,7 +163,7 @@ func (s *scan) scanQueue(ctx context.Context, at position, visit func(queue, bat
 	}
 	for ; ; size = min(max(4*size, firstBatchSize), maxBatchSize) {
 		begin := time.Now()
-		b, err := readWithRetries(ctx, q, at.seq, size)
+		b, err := s.readWithRetries(ctx, q, at.seq, size)
 		if err != nil {
 			return false, err
 		}
@@ -217,11 +217,11 @@ func (s *scan) applyLimit(b *batch) bool {
 }
 
 // readWithRetries retries a read through a leader election in NATS or a takeover of a dispatcher.
-func readWithRetries(ctx context.Context, q queue, after uint64, size int) (b batch, err error) {
-	err = natsio.RetryLargeRead(ctx, func(ctx context.Context) error {
+func (s *scan) readWithRetries(ctx context.Context, q queue, after uint64, size int) (b batch, err error) {
+	err = natsio.Retry(ctx, s.NC, func(ctx context.Context) error {
 		b, err = q.read(ctx, after, size)
 		return err
-	})
+	}, natsio.LargeReply())
 	if err != nil && ctx.Err() != nil {
 		err = errors.Join(context.Cause(ctx), err)
 	}
@@ -266,7 +266,7 @@ func (s *scan) lookUp(ctx context.Context, ref string) (queue, Message, error) {
 	} else if err != nil {
 		return nil, Message{}, err
 	}
-	b, err := readWithRetries(ctx, q, max(at.seq, 1)-1, 1)
+	b, err := s.readWithRetries(ctx, q, max(at.seq, 1)-1, 1)
 	if err != nil {
 		return nil, Message{}, err
 	}

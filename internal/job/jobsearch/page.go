@@ -81,7 +81,7 @@ func (q *Search) findSequence(ctx context.Context, state *jetstream.StreamState,
 	case t.After(state.LastTime):
 		return state.LastSeq + 1, nil
 	}
-	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
+	err = natsio.Retry(ctx, q.NC, func(ctx context.Context) error {
 		m, ok, err := read.Get(ctx, q.NC, q.Cluster.Stream(wire.Jobs), read.Query{StartTime: &t, NextBySubj: ">"})
 		if seq = m.Seq; !ok {
 			seq = state.LastSeq + 1

@@ -161,13 +161,13 @@ func (q *Search) advance(ctx context.Context) error {
 		step = q.openWindow
 	}
 	if q.Pacer == nil {
-		return natsio.RetryLargeRead(ctx, step)
+		return natsio.Retry(ctx, q.NC, step, natsio.LargeReply())
 	}
 	if q.Pacer.Wait(ctx, q.js, q.Cluster); ctx.Err() != nil {
 		return ctx.Err()
 	}
 	begin := time.Now()
-	err := natsio.RetryLargeRead(ctx, step)
+	err := natsio.Retry(ctx, q.NC, step, natsio.LargeReply())
 	q.Pacer.Charge(time.Since(begin))
 	return err
 }

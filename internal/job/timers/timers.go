@@ -21,7 +21,7 @@ var errChanged = errors.New("the timer has changed since it was read")
 func Fire(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) error {
 	js, _ := jetstream.New(nc) // This fails only for an invalid option.
 	subject := c.Subject(wire.Timer, name)
-	return natsio.RetryTransient(ctx, func(ctx context.Context) error {
+	return natsio.Retry(ctx, nc, func(ctx context.Context) error {
 		m, ok, err := read.Get(ctx, nc, c.Stream(wire.Waits), read.Query{LastBySubj: subject})
 		switch {
 		case natsio.Code(err) == jetstream.JSErrCodeStreamNotFound:
@@ -69,7 +69,7 @@ func FireMessage(ctx context.Context, js jetstream.JetStream, m read.Message) er
 
 // Remove deletes the named timer of a canceled job, if it exists. No later job uses that name.
 func Remove(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) error {
-	return natsio.RetryTransient(ctx, func(ctx context.Context) error {
+	return natsio.Retry(ctx, nc, func(ctx context.Context) error {
 		_, err := write.Purge(ctx, nc, c.Stream(wire.Waits), c.Subject(wire.Timer, name), 0)
 		if natsio.Code(err) == jetstream.JSErrCodeStreamNotFound {
 			return nil
@@ -80,7 +80,7 @@ func Remove(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) err
 
 // Exists reports whether the named timer is stored. It retries while NATS is unavailable.
 func Exists(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) (exists bool, err error) {
-	err = natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
+	err = natsio.Retry(ctx, nc, func(ctx context.Context) (err error) {
 		q := read.Query{LastBySubj: c.Subject(wire.Timer, name)}
 		_, exists, err = read.Get(read.ProveAbsence(ctx), nc, c.Stream(wire.Waits), q)
 		if natsio.Code(err) == jetstream.JSErrCodeStreamNotFound {

@@ -64,7 +64,7 @@ func checkGrowth(
 	if !access.Allows(ctx, js.Conn(), access.StorageProbe(c)...) {
 		return nil
 	}
-	err := natsio.RetryTransient(ctx, func(ctx context.Context) error { return placeProbe(ctx, js, probe) })
+	err := natsio.Retry(ctx, js.Conn(), func(ctx context.Context) error { return placeProbe(ctx, js, probe) })
 	return judgePlacement(err, replicas.OfStream(have), want)
 }
 
@@ -123,7 +123,7 @@ func updateConfig(ctx context.Context, js jetstream.JetStream, old, want jetstre
 
 // restoreConfig undoes an update that only some replicas have applied, even if the caller has given up.
 func restoreConfig(ctx context.Context, js jetstream.JetStream, old jetstream.StreamConfig) error {
-	return natsio.RetryTransient(context.WithoutCancel(ctx), func(ctx context.Context) error {
+	return natsio.Retry(context.WithoutCancel(ctx), js.Conn(), func(ctx context.Context) error {
 		now, err := read.CurrentInfo(ctx, js, old.Name)
 		if err != nil {
 			return err
@@ -150,7 +150,7 @@ func requestUpdate(ctx context.Context, js jetstream.JetStream, c jetstream.Stre
 	if err != nil {
 		return reply, err
 	}
-	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
+	err = natsio.Retry(ctx, js.Conn(), func(ctx context.Context) error {
 		reply = updateReply{}
 		m, err := js.Conn().RequestWithContext(ctx, subject, request)
 		if err != nil {

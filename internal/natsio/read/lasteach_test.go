@@ -19,7 +19,7 @@ func TestLastEachAcceptsOnlyACurrentReplica(t *testing.T) {
 	js, s := createStream(t, nc, jetstream.StreamConfig{Replicas: 3})
 	expectLast := func(want uint64) {
 		t.Helper()
-		must(t, natsio.RetryTransient(t.Context(), func(ctx context.Context) error {
+		must(t, natsio.Retry(t.Context(), nil, func(ctx context.Context) error {
 			found, err := LastEach(ctx, nc, "S", []string{"s.a", "s.none"})
 			if err == nil && (len(found) != 1 || found["s.a"].Seq != want) {
 				t.Errorf("got %+v, want the sequence %d", found, want)

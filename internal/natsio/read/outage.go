@@ -47,5 +47,5 @@ func (o *outage) backoff(now time.Time, electionTimeout time.Duration) time.Dura
 	}
 
 	overdue := now.Sub(o.began) - natsio.FailoverElections*electionTimeout
-	return min(max(overdue, 0), maxPollBackoff)
+	return natsio.DelayByAge(overdue, 1, 0, maxPollBackoff)
 }

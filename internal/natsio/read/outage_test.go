@@ -65,7 +65,7 @@ func TestRetriesOfNoLeaderBackOff(t *testing.T) {
 		countAttempts := func(period time.Duration) (attempts int) {
 			ctx, cancel := context.WithTimeout(t.Context(), period)
 			defer cancel()
-			_ = natsio.RetryTransient(ctx, func(ctx context.Context) error {
+			_ = natsio.Retry(ctx, nil, func(ctx context.Context) error {
 				return ConfirmMissing(ctx, nc, "S", func() error {
 					attempts++
 					return &jetstream.APIError{Code: 503, ErrorCode: codeNoLeader}

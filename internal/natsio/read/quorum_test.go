@@ -33,12 +33,12 @@ func TestDeposedLeaderConfirmsNothing(t *testing.T) {
 			js, err = jetstream.New(majority)
 			must(t, err)
 			next := want[len(want)-1] + 1
-			must(t, natsio.RetryTransient(t.Context(), func(ctx context.Context) error {
+			must(t, natsio.Retry(t.Context(), nil, func(ctx context.Context) error {
 				_, err := js.Publish(ctx, "s.new", nil, jetstream.WithMsgID("new"))
 				return err
 			}))
 			expectNoAnswers(t, cut, next)
-			must(t, natsio.RetryTransient(t.Context(), func(ctx context.Context) error { // The cluster may still lack a leader.
+			must(t, natsio.Retry(t.Context(), nil, func(ctx context.Context) error { // The cluster may still lack a leader.
 				return readInEveryWay(ctx, majority, append(slices.Clone(want), next))
 			}))
 		})

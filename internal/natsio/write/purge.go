@@ -26,7 +26,7 @@ func Purge(ctx context.Context, nc *nats.Conn, stream, subject string, seq uint6
 // DeleteWithRetries is [Delete] through transient errors. It reports whether it has certainly removed the message, and
 // otherwise whether an attempt without an answer may have done so.
 func DeleteWithRetries(ctx context.Context, nc *nats.Conn, stream string, seq uint64) (certainly, possibly bool, err error) {
-	err = natsio.PacerOf(nc).Retry(ctx, func(ctx context.Context) (err error) {
+	err = natsio.Retry(ctx, nc, func(ctx context.Context) (err error) {
 		certainly, err = Delete(ctx, nc, stream, seq)
 		possibly = possibly || natsio.MayBeStored(err)
 		return err

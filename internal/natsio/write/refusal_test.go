@@ -59,7 +59,7 @@ func (r *replicated) connect(s *natstest.Server, opts ...nats.Option) {
 
 func (r *replicated) put(key string, opts ...Option) (seq uint64, err error) {
 	id := WithID(rand.Text())
-	err = natsio.RetryTransient(r.t.Context(), func(ctx context.Context) error {
+	err = natsio.Retry(r.t.Context(), nil, func(ctx context.Context) error {
 		ack, err := Publish(ctx, r.js, nats.NewMsg(testBucket.KeySubject(key)), append(opts, id)...)
 		if err == nil {
 			seq = ack.Sequence
@@ -81,7 +81,7 @@ func TestRivalLeaderIsNotBelieved(t *testing.T) {
 		must(t, err)
 	}
 	defer r.Partition(r.leader, false)()
-	must(t, natsio.RetryTransient(t.Context(), func(ctx context.Context) error {
+	must(t, natsio.Retry(t.Context(), nil, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
 		defer cancel()
 		_, err := Purge(ctx, nc, testBucket.Stream(), "", 0)

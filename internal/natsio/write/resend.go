@@ -47,9 +47,13 @@ func PublishWatched(ctx context.Context, js jetstream.JetStream, m *nats.Msg, op
 	return ack, err
 }
 
-// Retry is like RetryTransient for a write to subject, but repeats an attempt as soon as it is known to be lost.
+// Retry is [natsio.Retry] for a write to subject, but repeats an attempt as soon as it is known to be lost.
 func (r *Resender) Retry(ctx context.Context, subject string, write func(context.Context) error) error {
-	return natsio.RetryWatched(ctx, r, subject, write)
+	var nc *nats.Conn
+	if r != nil {
+		nc = r.nc
+	}
+	return natsio.Retry(ctx, nc, write, natsio.WatchedWrite(r, subject))
 }
 
 // Watch returns a context that is also canceled once the writes that were just sent to subject are known to be lost.

@@ -113,7 +113,7 @@ func TestResenderAllocatesNothingPerWrite(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		r, _ := newTestResender(t, time.Now())
 		write := func(context.Context) error { return nil }
-		plain := testing.AllocsPerRun(1000, func() { _ = natsio.RetryTransient(t.Context(), write) })
+		plain := testing.AllocsPerRun(1000, func() { _ = natsio.Retry(t.Context(), nil, write) })
 		if got := testing.AllocsPerRun(1000, func() { _ = r.Retry(t.Context(), "s", write) }); got > plain {
 			t.Errorf("%v allocations instead of %v", got, plain)
 		}

@@ -49,7 +49,7 @@ func (s Store) seek(
 	for r, kinds := range selected {
 		var b Bounds
 		var seq uint64
-		err := natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
+		err := natsio.Retry(ctx, s.JS.Conn(), func(ctx context.Context) (err error) {
 			if b, err = s.Bounds(ctx, r); err != nil {
 				return err
 			}
@@ -121,7 +121,7 @@ func (s Store) selectSubscriptions(
 		return nil, outcome.Invalid(err)
 	}
 	found := map[string]bool{}
-	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
+	err = natsio.Retry(ctx, s.JS.Conn(), func(ctx context.Context) error {
 		selected = map[wire.Reader][]string{}
 		readers, err := s.Readers(ctx)
 		for _, r := range readers {

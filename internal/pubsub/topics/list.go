@@ -34,10 +34,10 @@ func countMatching(ctx context.Context, nc *nats.Conn, cluster, filter string) (
 		return nil, err
 	}
 	var info *jetstream.StreamInfo
-	err = natsio.RetryLargeRead(ctx, func(ctx context.Context) (err error) {
+	err = natsio.Retry(ctx, js.Conn(), func(ctx context.Context) (err error) {
 		info, err = read.Info(ctx, js, wire.Cluster(cluster).Stream(wire.Topics), logSubject(cluster, filter))
 		return err
-	})
+	}, natsio.LargeReply())
 	if errors.Is(err, jetstream.ErrStreamNotFound) { // The first use of a topic creates it.
 		return map[string]int{}, nil
 	}

@@ -99,7 +99,7 @@ func (s *Status) replace(ctx context.Context, nc *nats.Conn, c wire.Cluster) err
 		return err
 	}
 	m := &nats.Msg{Subject: c.BackupStatusSubject(), Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}}, Data: data}
-	return natsio.RetryTransient(ctx, func(ctx context.Context) error {
+	return natsio.Retry(ctx, js.Conn(), func(ctx context.Context) error {
 		ack, err := write.Publish(ctx, js, m, write.IfRevision(s.Revision))
 		if err == nil {
 			s.Revision = ack.Sequence

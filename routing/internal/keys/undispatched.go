@@ -129,9 +129,11 @@ func (k *Keys) countKeyed(ctx context.Context) (map[string]waiting.Backlog, erro
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	info, err := natsio.RepeatUnanswered(ctx, func(ctx context.Context) (*jetstream.StreamInfo, error) {
-		return read.Info(ctx, k.js, k.stream, ">")
-	})
+	var info *jetstream.StreamInfo
+	err := natsio.Retry(ctx, k.js.Conn(), func(ctx context.Context) (err error) {
+		info, err = read.Info(ctx, k.js, k.stream, ">")
+		return err
+	}, natsio.OnlyUnanswered())
 	if err != nil {
 		return nil, err
 	}

@@ -40,7 +40,7 @@ func (s *Store) Contents(ctx context.Context) (Contents, error) {
 
 // HasWorkConsumer reports whether some node has handled the kind, which is the case if the kind's work-queue consumer exists.
 func (s *Store) HasWorkConsumer(ctx context.Context, kind string) (bool, error) {
-	err := natsio.RetryTransient(ctx, func(ctx context.Context) error {
+	err := natsio.Retry(ctx, s.NC, func(ctx context.Context) error {
 		_, err := read.Consumer(ctx, s.JS, s.Stream(Work), s.Naming.WorkConsumer(kind))
 		if errors.Is(err, jetstream.ErrConsumerNotFound) && s.Naming == wire.ClassicNaming && len(s.Kinds) == 0 {
 			// A pure sender may have started before the first handler chose the scheme.

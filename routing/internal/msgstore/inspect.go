@@ -54,7 +54,7 @@ func (s *Store) DelayedSubject(id string) string {
 func (s *Store) MakeDue(ctx context.Context, m read.Message) (ok bool, err error) {
 	due, attempts := replacementFor(m), 0
 	due.Header[wire.HeaderSchedule] = []string{wire.ScheduleAtPrefix + m.Time.UTC().Format(time.RFC3339Nano)}
-	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
+	err = natsio.Retry(ctx, s.NC, func(ctx context.Context) error {
 		attempts++
 		_, err := s.publishOnce(ctx, due)
 		return err

@@ -19,7 +19,7 @@ import (
 // SetPaused stores or removes the pause of a kind, and tells the nodes. A repeated pause keeps the time of the first.
 func (s *Store) SetPaused(ctx context.Context, kind string, paused bool) error {
 	subject := s.names.PauseSubject(kind)
-	err := natsio.PacerOf(s.NC).Retry(ctx, func(ctx context.Context) (err error) {
+	err := natsio.Retry(ctx, s.NC, func(ctx context.Context) (err error) {
 		if !paused {
 			_, err = s.Purge(ctx, Later, subject, 0)
 			return err

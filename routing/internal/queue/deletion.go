@@ -100,7 +100,7 @@ func (c *consumer) awaitDeletion(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 
-		err := natsio.RetryTransient(ctx, func(ctx context.Context) error {
+		err := natsio.Retry(ctx, c.q.NC, func(ctx context.Context) error {
 			_, err := c.fetchInfo(ctx)
 			return err
 		})

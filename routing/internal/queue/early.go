@@ -3,6 +3,7 @@ package queue
 import (
 	"time"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/msgstore"
@@ -27,7 +28,7 @@ func (q *Queue) routeEarly(m *message) ackVerdict {
 	case m.DueSince().Before(delivery.AgeCutoff(q.Clock.Now(), q.PausedUntil(m.Kind))):
 		return q.moveToDeadLetters(q.ctx, m, m.Failures, errNoNode)
 	}
-	return q.requeueLater(q.ctx, m, min(max(age/10, minRouteDelay), selectorRetryDelay), m.Failures)
+	return q.requeueLater(q.ctx, m, natsio.DelayByAge(age, 10, minRouteDelay, selectorRetryDelay), m.Failures)
 }
 
 // resolveRoute returns the destination of an early message, and false if no recipient has joined yet.

@@ -15,7 +15,7 @@ func (q *Queue) Expire(ctx context.Context, kind string, cutoff time.Time) error
 	work := q.workConsumer(kind)
 	var oldest read.Message
 	var ok bool // false if the work queue is empty
-	err := natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
+	err := natsio.Retry(ctx, q.NC, func(ctx context.Context) (err error) {
 		if err = work.purgeAcked(ctx, true); err == nil {
 			oldest, ok, err = read.Get(ctx, q.NC, work.stream,
 				read.Query{Seq: 1, NextBySubj: work.config.FilterSubjects[0]})
@@ -50,7 +50,7 @@ func (c *consumer) drainOrphaned(
 		}
 		return c.purgeAcked(ctx, true) // The node may have crashed before its last purge.
 	}
-	err := c.evictWhileRefused(ctx, func(ctx context.Context) error { return natsio.RetryTransient(ctx, prepare) })
+	err := c.evictWhileRefused(ctx, func(ctx context.Context) error { return natsio.Retry(ctx, c.q.NC, prepare) })
 	if err == nil {
 		err = c.releaseInFlight(ctx, releaseDelay)
 	}
