@@ -1,6 +1,8 @@
 package serverlog
 
 import (
+	"errors"
+	"io/fs"
 	"log/slog"
 	"strings"
 )
@@ -55,6 +57,17 @@ func isRefusedRoute(text string) bool {
 func (l *Log) isHandover(format string) bool {
 	const peersOfFive = 3 // One server may be restarting.
 	return strings.Contains(format, "has NO quorum") && (l.IsStopping.Load() || l.countPeers() >= peersOfFive)
+}
+
+// isFinishedBatch reports whether the recovery takes a complete atomic batch for an interrupted one, because its last message
+// has expired or was removed since. An interrupted batch would still be staged, unless a power cut has lost unsynced files.
+func (l *Log) isFinishedBatch(format string, args []any) bool {
+	if !l.SyncsAlways || !strings.Contains(format, "Failed restoring partial batch write") || len(args) == 0 {
+		return false
+	}
+
+	cause, _ := args[len(args)-1].(error)
+	return errors.Is(cause, fs.ErrNotExist)
 }
 
 // chooseLevel returns the level for a warning or an error of nats-server.
