@@ -144,11 +144,15 @@ func selectSample(states []state, s setup) (sample []state) {
 	if s.Overwrites {
 		pattern = regexp.MustCompile(`^recover:.*:N.(key|blk)`)
 	}
+	if s.Transacts { // A transaction is half done between any two writes to a block.
+		pattern = regexp.MustCompile(`^(transact|collect):.*:N.blk`)
+	}
 
 	seen := map[string]bool{}
 	for _, next := range states {
 		kind := next.describe()
-		if !seen[kind] && pattern.MatchString(kind) {
+		isNew := !seen[kind] || s.Transacts
+		if isNew && pattern.MatchString(kind) {
 			sample = append(sample, next)
 		}
 		seen[kind] = true
@@ -168,8 +172,15 @@ func testState(t *testing.T, s setup, crashed state) {
 	if crashed.acknowledged > 0 && crashed.number%2 == 0 { // A server that returns to a running cluster consults its peers first.
 		p.headStart = 5 * time.Second
 	}
+	if s.NextKey != "" {
+		p.oldKey = s.Key
+		p.Key = s.NextKey
+	}
 	defer p.stopAll()
 	err := p.recoverFrom(ctx, crashed)
+	if err == nil && strings.Contains(string(must(os.ReadFile(log.Name()))), "partial batch") {
+		err = errors.New("the log reports a partial batch, although the data is whole")
+	}
 	if err == nil {
 		return
 	}

@@ -35,12 +35,17 @@ type setup struct {
 	Servers    int
 	Key        string
 	PeerAddrs  []string
-	Overwrites bool // The program has overwriteSteps instead of lifecycleSteps.
+	Overwrites bool   // The program has overwriteSteps instead of lifecycleSteps.
+	Transacts  bool   // The program has transactionSteps.
+	NextKey    string // If it is set, the start after the crash changes to this encryption key.
 }
 
 func (s setup) listSteps() []step {
 	if s.Overwrites {
 		return overwriteSteps
+	}
+	if s.Transacts {
+		return transactionSteps
 	}
 	return lifecycleSteps
 }
@@ -50,6 +55,7 @@ type program struct {
 	setup
 	log       *slog.Logger
 	headStart time.Duration // how long the victim waits for its peers to start without it
+	oldKey    string
 
 	running []*embedded.Server
 	js      jetstream.JetStream
@@ -146,6 +152,7 @@ func (p *program) start(ctx context.Context) error {
 func (p *program) configure(n int) embedded.Config {
 	name := fmt.Sprint("s", n)
 	cfg := embedded.Config{Name: name, Dir: filepath.Join(p.Root, name), EncryptionKey: p.Key, MaxStore: 100 << 30, Log: p.log}
+	cfg.OldEncryptionKey = p.oldKey
 	if p.Servers > 1 {
 		cfg.Addr = "127.0.0.1:0"
 		cfg.Cluster.Name = "shop"

@@ -60,6 +60,8 @@ func (p *program) awaitContent(ctx context.Context, want ...content) error {
 			return err
 		case !slices.Contains(want, got):
 			return fmt.Errorf("the stream has %+v, want one of %+v", got, want)
+		case p.Servers > 1 && p.Transacts:
+			return p.checkStoreReplica(ctx)
 		case p.Servers > 1:
 			return p.checkReplica(ctx, got)
 		}
@@ -72,6 +74,10 @@ func (p *program) awaitContent(ctx context.Context, want ...content) error {
 }
 
 func (p *program) readContent(ctx context.Context) (content, error) {
+	if p.Transacts {
+		return p.readStore(ctx)
+	}
+
 	stream, err := p.js.Stream(ctx, "S")
 	if err != nil {
 		return content{}, ignoreNotFound(err)
@@ -94,26 +100,35 @@ func (p *program) readContent(ctx context.Context) (content, error) {
 
 // checkReplica compares the victim's own replica with the content that the leader has reported.
 func (p *program) checkReplica(ctx context.Context, want content) error {
-	query := fmt.Sprintf(`{"server_name": %q, "streams": true, "config": true}`, victim)
-	reply, err := p.js.Conn().RequestWithContext(ctx, wire.PingReplicasSubject, []byte(query))
+	got, count, err := p.readReplica(ctx, "S")
 	if err != nil {
 		return err
 	}
-	var report struct{ Data server.AccountDetail }
-	if err := json.Unmarshal(reply.Data, &report); err != nil {
-		return err
-	}
 
-	var got content
-	var count uint64
-	for _, replica := range report.Data.Streams {
-		if replica.Name == "S" {
-			got = content{replica.Config.MaxBytes, want.messages, replica.State.LastSeq, replica.State.Consumers}
-			count = replica.State.Msgs
-		}
-	}
+	got.messages = want.messages
 	if got != want || count != uint64(len(want.messages)) {
 		return fmt.Errorf("the replica has %d messages and %+v, want %+v", count, got, want)
 	}
 	return nil
+}
+
+// readReplica describes the victim's replica of a stream, with a count in place of the messages.
+func (p *program) readReplica(ctx context.Context, stream string) (got content, count uint64, err error) {
+	query := fmt.Sprintf(`{"server_name": %q, "streams": true, "config": true}`, victim)
+	reply, err := p.js.Conn().RequestWithContext(ctx, wire.PingReplicasSubject, []byte(query))
+	if err != nil {
+		return content{}, 0, err
+	}
+	var report struct{ Data server.AccountDetail }
+	if err := json.Unmarshal(reply.Data, &report); err != nil {
+		return content{}, 0, err
+	}
+
+	for _, replica := range report.Data.Streams {
+		if replica.Name == stream {
+			got = content{replica.Config.MaxBytes, "", replica.State.LastSeq, replica.State.Consumers}
+			count = replica.State.Msgs
+		}
+	}
+	return got, count, nil
 }

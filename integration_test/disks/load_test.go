@@ -49,6 +49,8 @@ func startLoad(t *testing.T, all []*machine) (_ *atomic.Int64, audit func()) {
 	var lastSeq uint64
 	var writers sync.WaitGroup
 	for _, write := range []func(context.Context) error{
+		openBook(t, node, 200).revise,
+		openBook(t, node, 0).expireDraft,
 		func(ctx context.Context) error {
 			bills++
 			err := node.Send(ctx, cluster.Any(), bill{bills, scan})

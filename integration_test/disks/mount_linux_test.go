@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
@@ -86,11 +88,16 @@ func TestServersStopOnceTheirDisksHaveSpaceAgain(t *testing.T) {
 	}
 	start(all...)
 	l := openLedger(t, all)
+	node := must(cluster.New(l.js.Conn(), cluster.Config{Cluster: "shop", Log: slog.New(slog.DiscardHandler)}))
+	defer node.Close()
+	b := openBook(t, node, 1000)
+	retry(t, "store the first edition", b.revise)
 	for _, m := range all {
 		if err := os.WriteFile(filepath.Join(m.dir, "filler"), make([]byte, 32<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
 			t.Fatal("the disk is not full:", err)
 		}
 	}
+	t.Log("a transaction on full disks:", b.revise(t.Context()))
 	for _, m := range all {
 		retry(t, m.name, func(ctx context.Context) error {
 			if strings.Contains(m.readLog(), "the server cannot write") {
@@ -115,4 +122,5 @@ func TestServersStopOnceTheirDisksHaveSpaceAgain(t *testing.T) {
 	reportAlarms(all)
 	l.write(0)
 	l.audit()
+	retry(t, "store the last edition", b.revise)
 }

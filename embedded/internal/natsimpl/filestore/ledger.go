@@ -154,7 +154,7 @@ func (s *Store) listFiles(dirs ...string) (map[string]fileStat, error) {
 				files[file] = fileStat{info.Size(), info.ModTime().UnixNano()}
 			}
 			return ignoreMissing(err)
-		case strings.HasPrefix(entry.Name(), "."), entry.Name() == "__msgs__", entry.Name() == "batches":
+		case strings.HasPrefix(entry.Name(), "."), entry.Name() == "__msgs__", entry.Name() == batchesName:
 			return fs.SkipDir
 		}
 		return nil
