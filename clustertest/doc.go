@@ -78,7 +78,7 @@ package clustertest
 // Where to look:
 //
 // cluster.go starts the server and the nodes. settle.go detects that they are idle. advance.go skips time, which clock.go
-// keeps. harness.go tracks the followers and SQL outboxes of a node, and events.go
+// keeps, and expiry.go expires state values. harness.go tracks the followers and SQL outboxes of a node, and events.go
 // the consumer groups. tasks.go tracks spreads and readiness. faults.go injects faults. recorder.go records
 // messages and handler runs, messages.go queries the record, and history.go formats it. require.go has the assertions,
 // and reset.go empties the cluster.
