@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -9,34 +10,38 @@ import (
 	"github.com/catga/catga-go/state"
 )
 
-// transfer debits one account and sends a deposit to the other. Its key is From.
+// The store has a key for each account, and one for each recent transfer.
+const (
+	accountPrefix = "account."
+	receiptPrefix = "receipt."
+)
+
+// receiptTTL must outlast every redelivery of a transfer, including the replay of a dead letter.
+const receiptTTL = 31 * 24 * time.Hour
+
+// transfer moves money between two accounts. Its key is From.
 type transfer struct {
 	From, To string
 	Cents    int
 }
 
-// deposit is the second half of a transfer. Its key is To.
-type deposit struct {
-	transfer
-	Number uint64 // increases with each transfer from the same account
-}
-
 func (transfer) Kind() string { return "ledger.transfer" }
-func (deposit) Kind() string  { return "ledger.deposit" }
 
+// account is a balance. A receipt has the same type, because a transaction covers one store.
 type account struct {
 	Cents  int
-	Booked int               // number of transfers and deposits applied to the account
-	Last   map[string]uint64 // Number of the latest deposit, by source account
+	Booked int // number of debits and credits applied to the account
 }
 
-// bank holds the message handlers.
+func (a account) book(cents int) account { return account{a.Cents + cents, a.Booked + 1} }
+
+// bank holds the message handler.
 type bank struct {
 	node     *cluster.Node
 	accounts *state.Store[account]
 }
 
-// join registers the handlers and joins the cluster as a worker.
+// join registers the handler and joins the cluster as a worker.
 func join(ctx context.Context, nc *nats.Conn) (*bank, error) {
 	node, err := cluster.New(nc, cluster.Config{Cluster: "ledger"})
 	if err != nil {
@@ -47,41 +52,26 @@ func join(ctx context.Context, nc *nats.Conn) (*bank, error) {
 		return nil, err
 	}
 	b := &bank{node, accounts}
-	// A transfer must not become a dead letter after its debit, because state.By treats a replayed message as new.
-	forever := cluster.Retry(cluster.RetryPolicy{Retries: cluster.Forever})
-	cluster.Handle(node, b.transfer, forever)
-	cluster.Handle(node, b.deposit, forever)
+	cluster.Handle(node, b.transfer)
 	return b, node.Join(ctx)
 }
 
+// transfer stores the debit, the credit and a receipt atomically. If the worker crashes or the reply is lost, the message
+// is redelivered, and the receipt shows whether it was already booked.
 func (b *bank) transfer(ctx context.Context, m *cluster.Msg[transfer]) error {
-	_, err := b.accounts.Update(ctx, m.Body.From, func(a *account) error {
-		a.Cents -= m.Body.Cents
-		a.Booked++
-		return nil
-	}, state.By(m))
-	if err != nil {
-		return err
-	}
-	// If the worker crashes here or after Send, the transfer is redelivered, so the deposit may be sent twice.
-	return b.node.Send(ctx, cluster.Key(m.Body.To), deposit{m.Body, m.Seq})
-}
+	from := accountPrefix + m.Body.From
+	to := accountPrefix + m.Body.To
+	receipt := receiptPrefix + m.ID
 
-// deposit applies each deposit once. An account sends its deposits in the order of their numbers, so a number that is
-// not above the latest one from that account identifies a duplicate.
-func (b *bank) deposit(ctx context.Context, m *cluster.Msg[deposit]) error {
-	d := m.Body
-	_, err := b.accounts.Update(ctx, d.To, func(a *account) error {
-		if d.Number <= a.Last[d.From] {
+	_, err := b.accounts.UpdateMany(ctx, []string{from, to, receipt}, func(values map[string]account) error {
+		if _, isBooked := values[receipt]; isBooked {
 			return nil
 		}
-		if a.Last == nil {
-			a.Last = map[string]uint64{}
-		}
-		a.Cents += d.Cents
-		a.Booked++
-		a.Last[d.From] = d.Number
+
+		values[from] = values[from].book(-m.Body.Cents)
+		values[to] = values[to].book(m.Body.Cents)
+		values[receipt] = account{Cents: m.Body.Cents}
 		return nil
-	})
+	}, state.TTL(receiptTTL, receipt))
 	return err
 }

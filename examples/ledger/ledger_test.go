@@ -68,7 +68,7 @@ func TestMessagesCountOnce(t *testing.T) {
 	defer b.node.Close()
 	for _, step := range []struct {
 		name   string
-		number uint64
+		number int
 		cents  int // in the account afterwards
 	}{
 		{"first", 1, 5},
@@ -77,11 +77,11 @@ func TestMessagesCountOnce(t *testing.T) {
 		{"second again", 2, 10},
 		{"fourth, because the third one was for another account", 4, 15},
 	} {
-		d := deposit{transfer{From: "alice", To: "bob", Cents: 5}, step.number}
-		if err := b.deposit(t.Context(), &cluster.Msg[deposit]{Body: d}); err != nil {
+		m := &cluster.Msg[transfer]{ID: strconv.Itoa(step.number), Body: transfer{From: "alice", To: "bob", Cents: 5}}
+		if err := b.transfer(t.Context(), m); err != nil {
 			t.Errorf("%s: %v", step.name, err)
 		}
-		if a, err := b.accounts.Get(t.Context(), "bob"); err != nil || a.Cents != step.cents {
+		if a, err := b.accounts.Get(t.Context(), accountPrefix+"bob"); err != nil || a.Cents != step.cents {
 			t.Errorf("%s: %d cents, want %d: %v", step.name, a.Cents, step.cents, err)
 		}
 	}
