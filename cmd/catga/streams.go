@@ -21,7 +21,7 @@ func newStreams(t *target) *cobra.Command {
 	c := withDefaultSubcommand(newStreamsLs(t), "streams", "Show and change the sizes and retention of streams")
 	c.Example = "  catga streams\n  catga streams set work --max-bytes 8GiB\n  catga streams set dead --max-age 90d"
 	c.AddCommand(newStreamsSet(t), &cobra.Command{
-		Use: "upgrade", Short: "Enable the JetStream features that streams of an earlier release lack", Args: cobra.NoArgs,
+		Use: "upgrade", Short: "Enable the JetStream features that streams and state stores lack", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
 				changed, err := n.Streams().Upgrade(c.Context())
