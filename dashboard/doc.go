@@ -1,7 +1,7 @@
 // Package dashboard serves a web dashboard, a JSON API and Prometheus metrics for a Catga cluster. The dashboard shows
 // membership and failovers, the backlog, throughput and latency of each message kind, jobs, queued messages, dead
-// letters, consumer groups, leaders, schedules, presence directories, streams and NATS servers, and the results of
-// health checks.
+// letters, consumer groups, leaders, schedules, presence directories, state stores, streams and NATS servers, and the
+// results of health checks.
 //
 //	mux.Handle("/cluster/", http.StripPrefix("/cluster", dashboard.Handler(node, dashboard.Config{})))
 //	mux.Handle("/metrics", dashboard.Metrics(node))

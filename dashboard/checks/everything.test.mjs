@@ -10,7 +10,7 @@ const pages = {
   "#/work/billing.on.order.paid": "Nodes that handle it", "#/jobs": "refund-shop-2", "#/jobs/refund-shop-2": "Attempt 1 failed in reserve funds",
   "#/queued": "newsletter.send", "#/dead": "ead letters", "#/groups": "billing", "#/groups/billing": "order.paid",
   "#/schedules": "nightly", "#/owners": "Spread scrape", "#/streams": "visits", "#/doctor": "Connection", "#/servers": "nats-3",
-  "#/presence": "staff", "#/presence/staff": "laptop",
+  "#/presence": "staff", "#/presence/staff": "laptop", "#/stores": "visits", "#/stores?store=visits": "never",
 };
 
 test("a cluster that uses every feature", async t => {

@@ -56,8 +56,10 @@ export function searchForm(page, kept, ...fields) {
     const url = withQuery(to(page), q);
     if (url === location.hash) reload(); else location.hash = url;
   };
+  const cleared = withQuery(to(page), pick(params(), "store")); // A store is the place of a search, and not a filter.
+  const hasFilter = withQuery(to(page), params()) !== cleared;
   return html`<form class="search" role="search" onsubmit=${submit}>${fields}
-    <div class="actions"><button class="primary">Search</button>${String(params()) && html`<a class="button" href=${to(page)}>Clear</a>`}</div></form>`;
+    <div class="actions"><button class="primary">Search</button>${hasFilter && html`<a class="button" href=${cleared}>Clear</a>`}</div></form>`;
 }
 
 // resetForms discards what was typed but not submitted, which the renderer does not know about.

@@ -9,6 +9,7 @@
 //	shop node NAME URL ADDR office   like the first, with jobs, backlogs and consumer groups to manage
 //	shop node NAME URL ADDR features like the first, with every feature and no fault
 //	shop node NAME URL ADDR gateway  like the first, with presence entries; NAME is gateway-N
+//	shop node NAME URL ADDR stores   like the first, with values in state stores
 //	shop node NAME URL ADDR trouble  like the first, with faults to find and repair
 //	shop node NAME URL ADDR sagas    the same, with faults that cause neither a backlog nor a dead letter
 package main
@@ -133,6 +134,8 @@ func runNode(ctx context.Context, name, url, addr, mode string) error {
 		if err := addGatewayEntries(n); err != nil {
 			return err
 		}
+	case "stores":
+		seed = seedStores
 	case "trouble":
 		t := &trouble{}
 		t.handle(n)
