@@ -125,7 +125,7 @@ func newServer(t testing.TB, name string, opts ...Option) *Server {
 	ports := freePorts(t, 2)
 	s := &Server{name: name, dir: t.TempDir(), bin: o.bin, port: ports[0], mon: ports[1]}
 	s.args = append([]string{
-		"-js", "-sd", filepath.Join(s.dir, "store"), "-n", name, "-a", "127.0.0.1",
+		"-js", "-sd", s.StoreDir(), "-n", name, "-a", "127.0.0.1",
 		"-p", fmt.Sprint(s.port), "-m", fmt.Sprint(s.mon),
 	}, o.args...)
 	s.Configure(t, o.config)
@@ -155,6 +155,9 @@ func (s *Server) Configure(t testing.TB, text string) {
 
 // Name returns the name of the server.
 func (s *Server) Name() string { return s.name }
+
+// StoreDir returns the directory in which the server keeps its streams.
+func (s *Server) StoreDir() string { return filepath.Join(s.dir, "store") }
 
 // URL returns the URL for clients.
 func (s *Server) URL() string { return fmt.Sprintf("nats://127.0.0.1:%d", s.port) }
@@ -214,7 +217,7 @@ func (s *Server) RestartNoWait(t testing.TB) {
 func (s *Server) RestartEmpty(t testing.TB) {
 	t.Helper()
 	s.kill()
-	if err := os.RemoveAll(filepath.Join(s.dir, "store")); err != nil {
+	if err := os.RemoveAll(s.StoreDir()); err != nil {
 		t.Fatal("natstest:", err)
 	}
 	s.start(t)
