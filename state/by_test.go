@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio/read"
 )
 
 func TestWhoMayChangeAValue(t *testing.T) {
@@ -118,7 +119,8 @@ func TestEventsChangeAValueFromOneSourceOnly(t *testing.T) {
 // An update without By on release bf67d1d keeps the first value of the header and drops any others.
 func TestTheWriterOfAnEventIsOneHeaderValue(t *testing.T) {
 	want := byEvent("billing.from.ORDERS", "orders.paid", " any\ntext ", 7).succeeding(writer{seen: "orders.placed=5"})
-	stored := newEntry("subject", []byte("1"), want).Header.Get(headerBy)
+	b := bucket{shared: &sharedBucket{}}
+	stored := b.newEntry(read.Message{}, []byte("1"), want, 0).Header.Get(headerBy)
 	if got := lastWriter(nats.Header{headerBy: {stored}}); got != want || strings.Contains(stored, "\n") {
 		t.Errorf("%+v is stored as %q and comes back as %+v", want, stored, got)
 	}

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
@@ -48,9 +47,9 @@ type raiseFailure struct {
 	at  time.Time
 }
 
-// MakeSpace is called after the stream has refused m, which replaces a message that is at least as large. It returns nil if
+// MakeSpace is called after the stream has refused size bytes that replace at least as many. It returns nil if
 // another attempt can succeed, and otherwise the reason why the limit cannot be raised.
-func (h *Headroom) MakeSpace(ctx context.Context, m *nats.Msg) error {
+func (h *Headroom) MakeSpace(ctx context.Context, size int) error {
 	info, err := provision.Describe(ctx, h.JS, h.Stream)
 	if err != nil {
 		return err
@@ -60,7 +59,7 @@ func (h *Headroom) MakeSpace(ctx context.Context, m *nats.Msg) error {
 	switch {
 	case c.MaxBytes <= 0, c.MaxMsgs > 0 && int64(info.State.Msgs) >= c.MaxMsgs:
 		return errors.New("the store has a limit on its number of keys")
-	case int64(info.State.Bytes)+int64(m.Size())+writeOverhead <= c.MaxBytes: // Concurrent writes have needed the space.
+	case int64(info.State.Bytes)+int64(size)+writeOverhead <= c.MaxBytes: // Concurrent writes have needed the space.
 		return nil
 	case provision.NominalLimit(c.MaxBytes, c.Metadata) < c.MaxBytes:
 		return errors.New("the space that was added for that is used up")

@@ -1,0 +1,53 @@
+package state
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/cluster"
+)
+
+// This file has no clock and does no I/O.
+
+// needs is what a write requires of its bucket. The zero value suits every bucket.
+type needs struct {
+	batch bool          // The write involves several keys.
+	ttl   time.Duration // its longest TTL, or 0
+}
+
+// areEnabled reports whether a stream has the optional settings that the write uses.
+func (n needs) areEnabled(c jetstream.StreamConfig) bool {
+	lacksBatches := n.batch && !c.AllowAtomicPublish
+	lacksTTLs := n.ttl > 0 && !c.AllowMsgTTL
+	return !lacksBatches && !lacksTTLs
+}
+
+// checkSetup returns an error if NATS cannot keep the guarantees of the write in a stream.
+func (n needs) checkSetup(info *jetstream.StreamInfo) error {
+	c := info.Config
+	switch {
+	case n.batch && maySplitBatches(info):
+		return fmt.Errorf("%w: with one replica in a NATS cluster, a crash can leave half a transaction: "+
+			"fix it with: nats stream edit %s --replicas=3", cluster.ErrDiffers, c.Name)
+	case n.ttl > 0 && c.SubjectDeleteMarkerTTL > 0:
+		return fmt.Errorf("%w: the store has delete markers, which can erase the renewal of a value with a TTL: "+
+			"fix it with: nats stream edit %s --subject-del-markers-ttl=0", cluster.ErrDiffers, c.Name)
+	case c.MaxAge > 0 && n.ttl > c.MaxAge:
+		return fmt.Errorf("%w: the TTL is %v, but the store removes every value after %v: "+
+			"use a shorter TTL, or raise the limit with `catga streams set %s --max-age`", cluster.ErrDiffers, n.ttl, c.MaxAge, c.Name)
+	}
+	return nil
+}
+
+// maySplitBatches reports whether a kill of the server can leave a part of a batch. A standalone server completes the batch
+// when it starts, and replicas have it in their Raft log, but a clustered server with the only copy does neither.
+func maySplitBatches(info *jetstream.StreamInfo) bool {
+	if info.Config.Replicas > 1 || info.Config.Storage == jetstream.MemoryStorage || info.Cluster == nil {
+		return false
+	}
+
+	isLoneLeafNode := info.Cluster.Name == info.Cluster.Leader // Such a server names a cluster after itself.
+	return info.Cluster.Name != "" && !isLoneLeafNode
+}

@@ -1,0 +1,147 @@
+package state
+
+import (
+	"context"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+const (
+	// pollInterval is how often a watcher polls. A new stream leader does not republish its predecessor's writes, and no
+	// server announces that a message has expired or was purged.
+	pollInterval = time.Second
+	// countInterval is how often the watcher of a prefix looks for purged keys that new keys of the store may be masking.
+	countInterval = 30 * time.Second
+)
+
+// pollState is what a watcher remembers of its last poll.
+type pollState struct {
+	created  time.Time
+	firstSeq uint64
+	messages uint64
+
+	// When the subjects of the scope were last counted, and the last sequence at that time.
+	countedAt  time.Time
+	countedSeq uint64
+}
+
+// poll detects the changes that come without a notification: writes that were not republished, expired keys, purged
+// keys and a replaced stream.
+func (w *watcher) poll(ctx context.Context) error {
+	info, err := w.notifications.pollInfo(ctx, w.bucket, w.revision)
+	if err != nil {
+		return err
+	}
+	state := info.State
+
+	if err := w.checkHistory(ctx); err != nil {
+		return err
+	}
+	if info.server != w.server { // The report may precede a restart.
+		return nil
+	}
+
+	isRecreated := !w.polls.created.IsZero() && !w.polls.created.Equal(info.Created)
+	w.polls.created = info.Created
+	if isRecreated {
+		return errRescan
+	}
+
+	if state.LastSeq < w.revision {
+		isLeaderLagging := info.Config.Replicas > 1 && !state.LastTime.After(w.last.Time)
+		if isLeaderLagging { // The replica that has served the last page is ahead of it.
+			return nil
+		}
+		return errRescan
+	}
+
+	w.chores.expired = w.fireTimers(info.TimeStamp)
+	if err := w.findRemovals(ctx, state); err != nil {
+		return err
+	}
+	w.findWrites(state)
+
+	w.polls.firstSeq = state.FirstSeq
+	w.polledEnd = state.LastSeq
+	w.polls.messages = state.Msgs
+	return nil
+}
+
+// findWrites notes whether the bucket has writes that concern the watcher.
+func (w *watcher) findWrites(state jetstream.StreamState) {
+	if w.isBehind || state.LastSeq == w.revision || state.Msgs == 0 {
+		return
+	}
+
+	// The order matters: a notification closes the channel when it counts as announced.
+	areOtherKeys := w.scope.filter() != allKeys && w.notifications.hasAnnounced(w.revision+1, state.LastSeq) && !isClosed(w.changed)
+	if areOtherKeys {
+		w.revision = state.LastSeq
+		return
+	}
+
+	w.isBehind = true
+
+	// If the server has removed the last messages, no page reaches the last sequence, but a snapshot does.
+	if state.LastSeq == w.polledEnd {
+		w.chores.firstSeq = state.FirstSeq
+	}
+}
+
+// findRemovals looks for subjects that have lost their message. A write replaces the message of its subject, so once the
+// leader has reached the watcher's revision, it has at least as many subjects as the index, unless some were removed.
+func (w *watcher) findRemovals(ctx context.Context, state jetstream.StreamState) error {
+	stored, err := w.countStored(ctx, state)
+	if err != nil {
+		return err
+	}
+
+	missing := len(w.entries) - stored
+	mayHaveAged := w.scope.filter() != allKeys && state.FirstSeq > w.polls.firstSeq // A prefix is not counted at every poll.
+	if missing <= 0 && !mayHaveAged {
+		return nil
+	}
+
+	// A MaxAge removes the oldest messages, which need no scan. They may also have been replaced, which a snapshot shows.
+	aged := len(w.listBefore(state.FirstSeq))
+	if missing > aged {
+		return errRescan
+	}
+	if aged > 0 {
+		w.chores.firstSeq = state.FirstSeq
+	}
+	return nil
+}
+
+// countStored returns how many subjects of the scope have a message. For a prefix, that takes a request, so it returns the
+// size of the index unless there is a reason to doubt it.
+func (w *watcher) countStored(ctx context.Context, state jetstream.StreamState) (int, error) {
+	if w.scope.filter() == allKeys {
+		return int(state.Msgs), nil
+	}
+
+	hasShrunk := state.Msgs < w.polls.messages
+	isDue := state.LastSeq != w.polls.countedSeq && time.Since(w.polls.countedAt) >= countInterval
+	if len(w.entries) == 0 || (!hasShrunk && !isDue) {
+		return len(w.entries), nil
+	}
+
+	stored, err := w.countSubjects(ctx, w.scope.filter())
+	if err != nil {
+		return 0, err
+	}
+
+	w.polls.countedAt = time.Now()
+	w.polls.countedSeq = state.LastSeq
+	return stored, nil
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
