@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/state"
@@ -39,6 +40,27 @@ var stateOperations = []operation{
 		c.must(c.increment(c.ctx))
 		ctx := c.begin()
 		return watchFor(ctx, c.store.Watch(ctx), func(change state.Change[int]) bool { return change.Key == c.id })
+	}},
+	{"state.Store.WatchPrefix", func(c *cell) error {
+		prefix := c.id + "."
+		c.id = prefix + "key"
+		c.must(c.increment(c.ctx))
+		ctx := c.begin()
+		return watchFor(ctx, c.store.WatchPrefix(ctx, prefix), func(batch []state.Change[int]) bool { return len(batch) == 1 })
+	}},
+	{"state.Store.UpdateMany", func(c *cell) error {
+		c.hasEffect = c.isIncrementedOnce
+		other := c.id + ".other"
+		got, err := c.store.UpdateMany(c.begin(), []string{c.id, other}, func(values map[string]int) error {
+			values[c.id]++
+			values[other]--
+			return nil
+		})
+		return addOutcome(expect(err, got[c.id], 1))
+	}},
+	{"state.Store.Update with TTL", func(c *cell) error {
+		c.hasEffect = c.isIncrementedOnce
+		return addOutcome(c.increment(c.begin(), state.TTL(24*time.Hour)))
 	}},
 	{"state.Store.Update", func(c *cell) error {
 		c.hasEffect = c.isIncrementedOnce

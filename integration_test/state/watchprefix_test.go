@@ -1,0 +1,223 @@
+package state_test
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/state"
+)
+
+// cache is a copy of a store that a watcher maintains until the test ends.
+type cache struct {
+	mu      sync.Mutex
+	values  numbers
+	batches int
+}
+
+// cachePrefix uses WatchPrefix. Unless check is nil, it gets the values after each batch.
+func cachePrefix(t *testing.T, s *state.Store[int], prefix string, check func(numbers)) *cache {
+	return startCache(t, func(ctx context.Context, c *cache) {
+		for batch, err := range s.WatchPrefix(ctx, prefix) {
+			c.apply(t, err, batch...)
+			if check != nil {
+				check(c.values)
+			}
+		}
+	})
+}
+
+// cacheAll uses Watch.
+func cacheAll(t *testing.T, s *state.Store[int]) *cache {
+	return startCache(t, func(ctx context.Context, c *cache) {
+		for change, err := range s.Watch(ctx) {
+			c.apply(t, err, change)
+		}
+	})
+}
+
+func startCache(t *testing.T, watch func(context.Context, *cache)) *cache {
+	c := &cache{values: numbers{}}
+	var watching sync.WaitGroup
+	watching.Go(func() { watch(t.Context(), c) })
+	t.Cleanup(watching.Wait)
+	return c
+}
+
+func (c *cache) apply(t *testing.T, err error, batch ...state.Change[int]) {
+	if err != nil {
+		t.Error(err)
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.batches++
+	for _, change := range batch {
+		c.values[change.Key] = change.Value
+		if change.Deleted {
+			delete(c.values, change.Key)
+		}
+	}
+}
+
+func (c *cache) equals(want numbers) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.batches > 0 && maps.Equal(c.values, want)
+}
+
+func (c *cache) wantAfter(t *testing.T, d time.Duration, want numbers) {
+	t.Helper()
+	time.Sleep(d) // The watcher may take this long.
+	if !c.equals(want) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		t.Errorf("after %d batches, the copy is %.200s, want %.200s", c.batches, fmt.Sprint(c.values), fmt.Sprint(want))
+	}
+}
+
+// checkBalance returns a check that values add up to zero.
+func checkBalance(t *testing.T) func(numbers) {
+	return func(values numbers) {
+		sum := 0
+		for _, n := range values {
+			sum += n
+		}
+		if sum != 0 {
+			natstest.Violationf(t, "%d values add up to %d, want 0", len(values), sum)
+		}
+	}
+}
+
+func TestWatchPrefixFollowsItsKeys(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		nc := natstest.Memory(t).Dial(t)
+		s := openNumbers(t, nc)
+		c := cachePrefix(t, s, "a.b.", checkBalance(t))
+		c.wantAfter(t, time.Millisecond, numbers{})
+
+		noError(t, setAll(t, s, numbers{"a.b": 5, "a.bc": 5, "a.b.x": 0, "a.b.y": 0}))
+		_, stream := streamOf(t, nc)
+		c.wantAfter(t, 2*time.Second, numbers{"a.b.x": 0, "a.b.y": 0})
+		noError(t, stream.Purge(t.Context(), jetstream.WithPurgeSubject("$KV."+bucket+".a.b.y")))
+		c.wantAfter(t, 2*time.Second, numbers{"a.b.x": 0})
+
+		noError(t, transfer(t, s, "a.b.", "a.b.x")) // The filter does not match the first key.
+		c.wantAfter(t, time.Millisecond, numbers{"a.b.": -1, "a.b.x": 1})
+		noError(t, transfer(t, s, "a.b.", "a.b..z"))
+		c.wantAfter(t, time.Millisecond, numbers{"a.b.": -2, "a.b.x": 1, "a.b..z": 1})
+	})
+}
+
+func TestWithPrefixReadsTheKeyThatEqualsItInTheSameSnapshot(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		srv := natstest.Memory(t)
+		s := openNumbers(t, srv.Dial(t))
+		noError(t, transfer(t, s, "a.", "a.x"))
+
+		var transferErr error
+		reader := openNumbers(t, natstest.Dial(t, "", nats.InProcessServer(dialer(func() (net.Conn, error) {
+			nc, err := srv.Server.InProcessConn()
+			return &interrupted{nc, "a=2E", func() { transferErr = transfer(t, s, "a.", "a.x") }}, err
+		}))))
+		got, err := reader.WithPrefix(t.Context(), "a.")
+		noError(t, transferErr)
+
+		if want := (numbers{"a.": -2, "a.x": 2}); err != nil || !maps.Equal(got, want) {
+			t.Errorf("WithPrefix() = %v, %v, want %v", got, err, want)
+		}
+	})
+}
+
+func TestNarrowWatchersIgnoreOtherKeys(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		const watchers, seconds = 20, 20
+		srv := natstest.Memory(t)
+		writer := openNumbers(t, srv.Dial(t))
+		noError(t, setAll(t, writer, series("other.", 500, 1)))
+
+		nc := srv.Dial(t)
+		s := openNumbers(t, nc)
+		for i := range watchers {
+			own := series(fmt.Sprint("user.", i, "."), 1, 1)
+			noError(t, setAll(t, writer, own))
+			cachePrefix(t, s, fmt.Sprint("user.", i, "."), nil).wantAfter(t, time.Millisecond, own)
+		}
+		if got := nc.Stats().InMsgs; got > 15*watchers {
+			t.Errorf("%d watchers of one key each have received %d messages, want NATS to filter", watchers, got)
+		}
+
+		before := nc.Stats().OutMsgs
+		for range seconds {
+			noError(t, increment(t, writer, "other.0"))
+			time.Sleep(time.Second) // The watchers poll.
+		}
+		if got := nc.Stats().OutMsgs - before; got > seconds*watchers/2 {
+			t.Errorf("the watchers made %d requests in %d s, want only their shared polls", got, seconds)
+		}
+	})
+}
+
+func TestWatchersReportAMassExpiry(t *testing.T) {
+	natstest.Heavy(t)
+	const keys, lifetime = 3000, 2 * time.Minute
+	for name, maxAge := range map[string]time.Duration{"TTL": 0, "MaxAge": lifetime} {
+		t.Run(name, func(t *testing.T) {
+			clustertest.FakeTime(t, func(t *testing.T) {
+				c := clustertest.New(t)
+				node := c.Join(cluster.Config{Streams: map[string]cluster.StreamLimits{"state.s": {MaxAge: maxAge}}}, nil)
+				s, err := state.Open[int](t.Context(), node, "s")
+				noError(t, err)
+
+				all := numbers{}
+				for i := range keys / 500 {
+					values := series(fmt.Sprint("s.", i, "."), 500, 1)
+					var opts []state.Option
+					if maxAge == 0 {
+						opts = append(opts, state.TTL(lifetime, slices.Collect(maps.Keys(values))...))
+					}
+					noError(t, setAll(t, s, values, opts...))
+					maps.Copy(all, values)
+				}
+
+				whole, prefix := cacheAll(t, s), cachePrefix(t, s, "s.", nil)
+				whole.wantAfter(t, lifetime-time.Second, all)
+				prefix.wantAfter(t, 0, all)
+
+				c.SetLatency(time.Millisecond)
+				whole.wantAfter(t, 2500*time.Millisecond, numbers{})
+				prefix.wantAfter(t, 0, numbers{})
+			})
+		})
+	}
+}
+
+func TestCollectedSessionsCostAWatcherNoScan(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		nc := natstest.Memory(t).Dial(t)
+		s := openNumbers(t, nc)
+		permanent := series("user.", 400, 1)
+		noError(t, setAll(t, s, permanent))
+		c := cacheAll(t, s)
+		c.wantAfter(t, time.Second, permanent)
+
+		before := nc.Stats().InMsgs
+		noError(t, increment(t, s, "session", state.TTL(time.Second)))
+		c.wantAfter(t, time.Minute, permanent)
+
+		if got := nc.Stats().InMsgs - before; got > 100 {
+			t.Errorf("the node has received %d messages, want little more than its 60 polls", got)
+		}
+	})
+}
