@@ -14,7 +14,6 @@ import (
 	"net/http"
 	"strconv"
 	"sync"
-	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/dashboard"
@@ -82,32 +81,32 @@ func (s *service) ready() error {
 
 // followPrices keeps all prices in memory, so that reading one costs no round trip to NATS.
 func (s *service) followPrices(ctx context.Context) error {
-	all, err := s.prices.All(ctx)
-	for ; err != nil; all, err = s.prices.All(ctx) {
-		log.Print(err)
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
-			return ctx.Err()
+	for batch, err := range s.prices.WatchPrefix(ctx, "") {
+		if batch == nil {
+			return err
 		}
-	}
-	s.mu.Lock()
-	s.price = all
-	s.mu.Unlock()
-	for change, err := range s.prices.Watch(ctx) {
 		if err != nil {
-			log.Print(err)
-			continue
+			log.Print(err) // One price is malformed, and the batch has the others.
 		}
-		s.mu.Lock()
+		s.applyPrices(batch)
+	}
+	return ctx.Err()
+}
+
+func (s *service) applyPrices(batch []state.Change[int]) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if s.price == nil { // The first batch is complete.
+		s.price = map[string]int{}
+	}
+	for _, change := range batch {
 		if change.Deleted {
 			delete(s.price, change.Key)
 		} else {
 			s.price[change.Key] = change.Value
 		}
-		s.mu.Unlock()
 	}
-	return ctx.Err()
 }
 
 // Pay charges the customer and enqueues the shipment. A client that repeats its request after the deduplication window

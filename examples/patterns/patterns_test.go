@@ -53,8 +53,7 @@ func join(t *testing.T, node *cluster.Node) {
 // A local cache on every node.
 
 // Prices keeps a copy of a state store in memory. With cluster.Config{Ready: prices.Ready}, the readiness probe fails
-// until it is loaded. If the store has a MaxAge, omit All, because a key that expires between All and Watch would stay
-// cached.
+// until it is loaded.
 type Prices struct {
 	mu    sync.Mutex
 	cents map[string]int // nil until the first load
@@ -70,27 +69,29 @@ func (p *Prices) Ready() error {
 }
 
 func (p *Prices) Follow(ctx context.Context, store *state.Store[int]) error {
-	all, err := store.All(ctx)
-	if err != nil {
-		return err
-	}
-	p.mu.Lock()
-	p.cents = all
-	p.mu.Unlock()
-	for change, err := range store.Watch(ctx) {
-		if err != nil {
-			log.Println(err) // Watch recovers by itself.
-			continue
+	for batch, err := range store.WatchPrefix(ctx, "") {
+		if err != nil { // An outage is no error: WatchPrefix resumes by itself.
+			return err
 		}
-		p.mu.Lock()
+		p.apply(batch)
+	}
+	return ctx.Err()
+}
+
+func (p *Prices) apply(batch []state.Change[int]) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if p.cents == nil { // The first batch is complete.
+		p.cents = map[string]int{}
+	}
+	for _, change := range batch {
 		if change.Deleted {
 			delete(p.cents, change.Key)
 		} else {
 			p.cents[change.Key] = change.Value
 		}
-		p.mu.Unlock()
 	}
-	return ctx.Err()
 }
 
 func TestMapInMemory(t *testing.T) {
