@@ -44,18 +44,46 @@ func (c etcdClient) increment(ctx context.Context, key string) error {
 		if err != nil {
 			return err
 		}
-		var revision int64
-		var count int
-		for _, kv := range found.Kvs {
-			revision = kv.ModRevision
-			count, _ = strconv.Atoi(string(kv.Value)) // Only this function writes it.
-		}
-		isUnchanged := clientv3.Compare(clientv3.ModRevision(key), "=", revision)
-		result, err := c.Txn(ctx).If(isUnchanged).Then(clientv3.OpPut(key, strconv.Itoa(count+1))).Commit()
+		condition, write := planAddition(key, found, 1)
+		result, err := c.Txn(ctx).If(condition).Then(write).Commit()
 		if err != nil || result.Succeeded {
 			return err
 		}
 	}
+}
+
+func (c etcdClient) transfer(ctx context.Context, from, to string) error {
+	keys := []string{counterPrefix + from, counterPrefix + to}
+	for {
+		found, err := c.Txn(ctx).Then(clientv3.OpGet(keys[0]), clientv3.OpGet(keys[1])).Commit()
+		if err != nil {
+			return err
+		}
+
+		var conditions []clientv3.Cmp
+		var writes []clientv3.Op
+		for i, amount := range []int{-1, 1} {
+			condition, write := planAddition(keys[i], (*clientv3.GetResponse)(found.Responses[i].GetResponseRange()), amount)
+			conditions = append(conditions, condition)
+			writes = append(writes, write)
+		}
+
+		result, err := c.Txn(ctx).If(conditions...).Then(writes...).Commit()
+		if err != nil || result.Succeeded {
+			return err
+		}
+	}
+}
+
+// planAddition returns the conditional write that adds an amount to a counter that was found.
+func planAddition(key string, found *clientv3.GetResponse, amount int) (clientv3.Cmp, clientv3.Op) {
+	var revision int64
+	var count int
+	for _, kv := range found.Kvs {
+		revision = kv.ModRevision
+		count, _ = strconv.Atoi(string(kv.Value)) // Only this function writes it.
+	}
+	return clientv3.Compare(clientv3.ModRevision(key), "=", revision), clientv3.OpPut(key, strconv.Itoa(count+amount))
 }
 
 func (c etcdClient) read(ctx context.Context, key string) error {

@@ -28,6 +28,8 @@ type client interface {
 	lock(ctx context.Context, name string, do func(context.Context)) error
 	// increment reads a counter, and writes it conditionally.
 	increment(ctx context.Context, key string) error
+	// transfer reads two counters, and writes both in one conditional transaction.
+	transfer(ctx context.Context, from, to string) error
 	read(ctx context.Context, key string) error
 	// watch reports the keys that change, until ctx ends.
 	watch(ctx context.Context, changed func(key string))
@@ -148,6 +150,15 @@ func (c catgaClient) lock(ctx context.Context, name string, do func(context.Cont
 func (c catgaClient) increment(ctx context.Context, key string) error {
 	_, err := c.store.Update(ctx, key, func(n *int) error {
 		*n++
+		return nil
+	})
+	return err
+}
+
+func (c catgaClient) transfer(ctx context.Context, from, to string) error {
+	_, err := c.store.UpdateMany(ctx, []string{from, to}, func(counts map[string]int) error {
+		counts[from]--
+		counts[to]++
 		return nil
 	})
 	return err
