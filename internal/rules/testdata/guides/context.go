@@ -11,6 +11,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/state"
 )
 
 type (
@@ -96,3 +97,8 @@ var (
 type Revoke struct{ Session string }
 
 func (Revoke) Kind() string { return "session.revoke" }
+
+var (
+	accounts         *state.Store[int]
+	owners, sessions *state.Store[string]
+)
