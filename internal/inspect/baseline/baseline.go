@@ -55,15 +55,12 @@ func Store(ctx context.Context, nc *nats.Conn, c wire.Cluster, spread string, ke
 
 // Read returns the number of keys of each spread that is expected to have some.
 func Read(ctx context.Context, nc *nats.Conn, c wire.Cluster) (map[string]int, error) {
+	records, err := read.CurrentMatches(ctx, nc, c.Stream(wire.Later), c.BaselineSubject(">"))
 	all := map[string]int{}
-	for next := uint64(1); ; {
-		m, ok, err := read.Get(ctx, nc, c.Stream(wire.Later), read.Query{Seq: next, NextBySubj: c.BaselineSubject(">")})
-		if !ok || err != nil {
-			return all, err
-		}
+	for subject, m := range records {
 		if keys, _ := strconv.Atoi(string(m.Data)); keys >= minKeys {
-			all[strings.TrimPrefix(m.Subject, c.BaselineSubject(""))] = keys
+			all[strings.TrimPrefix(subject, c.BaselineSubject(""))] = keys
 		}
-		next = m.Seq + 1
 	}
+	return all, err
 }

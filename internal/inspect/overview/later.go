@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -122,12 +124,26 @@ func (r laterReader) addDue(ctx context.Context, due waiting.Backlogs, stream, f
 	if err != nil {
 		return err
 	}
-	for subject := range info.State.Subjects {
-		n, first, err := read.Count(ctx, r.js.Conn(), stream, read.Query{Seq: next, NextBySubj: subject})
+
+	var mu sync.Mutex
+	for some := range slices.Chunk(slices.Sorted(maps.Keys(info.State.Subjects)), maxConcurrentLookups) {
+		var counting sync.WaitGroup
+		for _, subject := range some {
+			counting.Go(func() {
+				n, first, failed := read.Count(ctx, r.js.Conn(), stream, read.Query{Seq: next, NextBySubj: subject})
+				mu.Lock()
+				defer mu.Unlock()
+				if failed != nil {
+					err = failed
+					return
+				}
+				due.Add(r.names.Destination(subject), waiting.Backlog{Messages: n, Oldest: first.Time})
+			})
+		}
+		counting.Wait()
 		if err != nil {
 			return err
 		}
-		due.Add(r.names.Destination(subject), waiting.Backlog{Messages: n, Oldest: first.Time})
 	}
 	return nil
 }

@@ -34,11 +34,13 @@ func (s *Store) SetPaused(ctx context.Context, kind string, paused bool) error {
 
 // ReadPauses returns since when each paused kind has been paused.
 func (s *Store) ReadPauses(ctx context.Context) (map[string]time.Time, error) {
+	records, err := read.CurrentMatches(ctx, s.NC, s.Stream(Later), s.names.PauseSubject(">"))
+	if err != nil {
+		return nil, fmt.Errorf("read the paused kinds: %w", err)
+	}
+
 	since := map[string]time.Time{}
-	for m, err := range read.All(ctx, s.NC, s.Stream(Later), read.Query{Seq: 1, NextBySubj: s.names.PauseSubject(">")}) {
-		if err != nil {
-			return nil, fmt.Errorf("read the paused kinds: %w", err)
-		}
+	for _, m := range records {
 		since[strings.TrimPrefix(m.Subject, s.names.PauseSubject(""))] = m.Time
 	}
 	return since, nil
