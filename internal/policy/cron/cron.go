@@ -5,11 +5,13 @@
 // Where to look:
 //
 //   - Which forms of schedule are accepted? cron.go, and field.go for the fields of an expression.
+//   - Which habits from other schedulers are recognized? dialect.go.
 //   - When does a schedule fire next? next.go. How often? rate.go.
 //   - How does a time.Location become a zone name that the server knows? zone.go.
 package cron
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -63,7 +65,7 @@ func Parse(spec, zone string) (line, inZone string, err error) {
 	}
 	switch {
 	case err != nil:
-		return "", "", fmt.Errorf("%.200q: %w", spec, err)
+		return "", "", fmt.Errorf("%.200q: %w", spec, cmp.Or(explainTrailingZone(words), err))
 	case len(zone) > maxZoneBytes:
 		return "", "", fmt.Errorf("the time zone %.40q... has %d bytes: use an IANA name such as Europe/Berlin", zone, len(zone))
 	case strings.EqualFold(zone, "UTC"):
