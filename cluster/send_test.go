@@ -104,7 +104,7 @@ func TestInvalidInputIsAClientError(t *testing.T) {
 			"delayed topic":    n.Send(ctx, cluster.Topic("t"), anyValue{}, cluster.After(time.Hour)),
 			"lock name":        n.Lock(ctx, "", func(context.Context, cluster.Term) error { return nil }),
 			"holder name":      holderErr,
-			"schedule name":    n.Schedule(ctx, "a b", "@daily", anyValue{}),
+			"schedule name":    n.Schedule(ctx, "", "@daily", anyValue{}),
 			"schedule spec":    n.Schedule(ctx, "report", "daily", anyValue{}),
 		} {
 			if got := cluster.HTTPStatus(err); got != http.StatusBadRequest {

@@ -211,7 +211,7 @@ func TestScheduleErrors(t *testing.T) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
-	if err := n.Schedule(bounded(t), "a.b", "@daily", note{}); err == nil {
+	if err := n.Schedule(bounded(t), "", "@daily", note{}); err == nil {
 		t.Error("it takes any name")
 	}
 }

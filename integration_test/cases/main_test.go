@@ -6,6 +6,7 @@
 //   - lanes: flow control.
 //   - roundtrips: the sequential round trips of common operations. Computing and storing take no fake time, so the
 //     duration of an operation is a count that does not depend on the machine.
+//   - schedules: names, pauses, warnings, and the cost of many schedules.
 //   - sharing: the slots of a SharedLimit, and a kind that is sent before its first worker has joined.
 //   - subscriber: nodes beside a client that subscribes to a wildcard and never replies, as `nats sub '>'` does. NATS then
 //     reports "no responders" to nobody. -v logs the recovery times.

@@ -108,6 +108,17 @@ var messageOperations = []operation{
 		c.hasEffect = c.isHandled
 		return c.node.TriggerSchedule(c.begin(), c.id)
 	}},
+	{"cluster.Node.PauseSchedule", func(c *cell) error {
+		c.must(c.schedule(c.ctx))
+		c.hasEffect = func() bool { return c.hasSchedule(true) }
+		return c.node.PauseSchedule(c.begin(), c.id)
+	}},
+	{"cluster.Node.ResumeSchedule", func(c *cell) error {
+		c.must(c.schedule(c.ctx))
+		c.must(c.node.PauseSchedule(c.ctx, c.id))
+		c.hasEffect = func() bool { return c.hasSchedule(false) }
+		return c.node.ResumeSchedule(c.begin(), c.id)
+	}},
 	{"cluster.Node.Unschedule", func(c *cell) error {
 		c.must(c.schedule(c.ctx))
 		c.hasEffect = func() bool { return errors.Is(c.findSchedule(c.ctx), errWrongResult) }
@@ -136,4 +147,9 @@ func (c *cell) schedule(ctx context.Context) error {
 func (c *cell) findSchedule(ctx context.Context) error {
 	got, err := c.node.Schedules(ctx)
 	return expectOne(err, got, func(s cluster.Schedule) bool { return s.Name == c.id })
+}
+
+func (c *cell) hasSchedule(isPaused bool) bool {
+	all, _ := c.node.Schedules(c.ctx)
+	return slices.ContainsFunc(all, func(s cluster.Schedule) bool { return s.Name == c.id && s.Paused == isPaused })
 }

@@ -32,7 +32,7 @@ const (
 	HeaderAccepted   = "Catga-Accepted"   // When a delayed message was sent, in Unix nanoseconds.
 	HeaderWoken      = "Catga-Woken"      // When the timer of a suspended job fired, in Unix milliseconds.
 	HeaderDelay      = "Catga-Delay"      // Distinguishes delayed messages that have the same ID.
-	HeaderSkip       = "Catga-Skip"       // The name of a schedule that prevents overlapping runs.
+	HeaderSkip       = "Catga-Skip"       // The token of a schedule that prevents overlapping runs.
 	HeaderFailures   = "Catga-Failures"   // The number of failed attempts.
 	HeaderFailing    = "Catga-Failing"    // When the first of them failed, in Unix milliseconds; see FailingSince.
 	HeaderLastError  = "Catga-Last-Error" // The error of the last of them; see LastError.

@@ -218,8 +218,7 @@ func (s *Store) balanceRetention(ctx context.Context, info *laterInfo) error {
 	// Each schedule is adjusted only after the next one has been read. Storing it again removes the oldest message of
 	// LATER, and the server visits every schedule for a read that starts at the beginning of the stream.
 	var previous read.Message
-	all := read.Query{Seq: 1, NextBySubj: s.names.ScheduleSubject("*")}
-	for m, err := range read.All(ctx, s.NC, s.Stream(Later), all) {
+	for m, err := range read.Scan(ctx, s.NC, s.Stream(Later), s.names.ScheduleSubject("*")) {
 		if m.Seq > info.State.LastSeq {
 			break // It was stored after info was read, perhaps by this loop.
 		}
@@ -309,6 +308,9 @@ func (s *Store) warnAboutRetention(msg string, attrs ...any) {
 }
 
 // scheduleName returns the name of the schedule with the given subject.
-func (s *Store) scheduleName(subject string) string {
+func (s *Store) scheduleName(subject string) string { return wire.Unescape(s.scheduleToken(subject)) }
+
+// scheduleToken returns the wire.ScheduleToken in a subject. For a record, a dot and the name of the record follow it.
+func (s *Store) scheduleToken(subject string) string {
 	return strings.TrimPrefix(subject, s.names.ScheduleSubject(""))
 }

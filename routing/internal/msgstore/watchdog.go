@@ -41,7 +41,7 @@ type Watchdog struct {
 	lastCheck time.Time
 
 	delayed   dueIndex
-	schedules map[string]*watchedSchedule // recurring schedules, by name
+	schedules map[string]*watchedSchedule // recurring schedules, by token
 }
 
 // NewWatchdog returns a Watchdog for the stream Later or Waits. It does nothing between calls of Check.
@@ -96,22 +96,22 @@ func (w *Watchdog) Check(ctx context.Context) error {
 
 // indexSchedule records a message of LATER if it is a recurring schedule or says when the next tick of one is due.
 func (w *Watchdog) indexSchedule(m read.Message) {
-	name, record, _ := strings.Cut(w.s.scheduleName(m.Subject), ".")
-	if m.Header.Get(wire.HeaderSchedule) != "" && m.Subject == w.s.names.ScheduleSubject(name) {
-		w.schedules[name] = watchSchedule(m)
-	} else if schedule := w.schedules[name]; schedule != nil && record == wire.NextTickRecord {
+	token, record, _ := strings.Cut(w.s.scheduleToken(m.Subject), ".")
+	if m.Header.Get(wire.HeaderSchedule) != "" && m.Subject == w.s.names.ScheduleSubject(token) {
+		w.schedules[token] = watchSchedule(m)
+	} else if schedule := w.schedules[token]; schedule != nil && record == wire.NextTickRecord {
 		schedule.applyRecord(m)
 	}
 }
 
 // adjustRetention changes the retention of the schedules whose share of LATER has changed.
 func (w *Watchdog) adjustRetention(ctx context.Context, info *laterInfo) error {
-	for _, name := range slices.Sorted(maps.Keys(w.schedules)) {
-		schedule := w.schedules[name]
+	for _, token := range slices.Sorted(maps.Keys(w.schedules)) {
+		schedule := w.schedules[token]
 		if !info.needsNewRetention(schedule.header, schedule.tickSize, schedule.lastTick) {
 			continue
 		}
-		m, ok, err := w.loadSchedule(ctx, name)
+		m, ok, err := w.loadSchedule(ctx, token)
 		if ok {
 			err = w.s.changeRetention(ctx, info, m)
 		}
@@ -126,13 +126,13 @@ func (w *Watchdog) adjustRetention(ctx context.Context, info *laterInfo) error {
 
 // loadSchedule reads an indexed schedule. If it has been removed or replaced, loadSchedule drops it from the index and
 // returns false.
-func (w *Watchdog) loadSchedule(ctx context.Context, name string) (read.Message, bool, error) {
-	m, _, err := read.Get(ctx, w.s.NC, w.s.Stream(Later), read.Query{LastBySubj: w.s.names.ScheduleSubject(name)})
+func (w *Watchdog) loadSchedule(ctx context.Context, token string) (read.Message, bool, error) {
+	m, _, err := read.Get(ctx, w.s.NC, w.s.Stream(Later), read.Query{LastBySubj: w.s.names.ScheduleSubject(token)})
 	if err != nil {
-		return m, false, fmt.Errorf("read schedule %s: %w", name, err)
+		return m, false, fmt.Errorf("read schedule %s: %w", wire.Unescape(token), err)
 	}
-	if m.Seq != w.schedules[name].seq {
-		delete(w.schedules, name)
+	if m.Seq != w.schedules[token].seq {
+		delete(w.schedules, token)
 		return m, false, nil
 	}
 	return m, true, nil
