@@ -81,8 +81,8 @@ func describeDifferentLists(_ *State, spread cluster.SpreadOverview) Finding {
 	}
 	return Finding{
 		Title:  "The nodes list different keys for " + spread.Name,
-		Detail: detail + " A key runs only if its owner lists it.",
-		fix:    "# Pass the same list to Tasks.Set on every node, and check that each can still load it.\ncatga owners",
+		Detail: detail + " A key runs only if its owner lists it. With Tasks.Assign, the node of each key must match too.",
+		fix:    "# Pass the same list to Tasks.Set, or the same map to Tasks.Assign, on every node, and check that each can still load it.\ncatga owners",
 	}
 }
 

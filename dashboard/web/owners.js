@@ -3,7 +3,7 @@ import { html } from "./render.js";
 import { detail } from "./store.js";
 import { age, bar, command, empty, highest, icon, link, num, pending, plural, up } from "./parts.js";
 
-const view = { key: "", found: null, lock: "" };
+const view = { key: "", found: null, lock: "", tasks: new Map() };
 const maxLocks = 100, maxNodes = 30;
 
 export function Owners(doc) {
@@ -23,21 +23,35 @@ node.Send(ctx, cluster.Key("order-17"), Ship{})`));
   return html`<div>
     <header class="bar page"><h1>Owners</h1><span class="note">Spreads, leaders, lock holders and key partitions</span></header>
     <div class="split even figures">
-      <div>${spreads.map(spread)}${d.leaders.length > 0 && leaders(doc, d.leaders)}</div>
+      <div>${spreads.map(s => spread(doc, s, tick))}${d.leaders.length > 0 && leaders(doc, d.leaders)}</div>
       ${d.keys.slots > 0 && keys(d.keys, tick)}
     </div></div>`;
 }
 
-function spread(s) {
+function spread(doc, s, tick) {
   const nodes = Object.entries(s.nodes).sort((a, b) => b[1] - a[1]), most = Math.max(highest(nodes.map(n => n[1])), 1);
   const problems = [s.failing && `${num(s.failing)} failing`, s.blocked && `${num(s.blocked)} blocked`, s.lists_differ && "lists differ"].filter(Boolean);
   return html`<section key=${s.name}><header class="bar"><h2>Spread ${s.name}</h2>
       <span class="note">${num(s.running)} of ${plural(s.keys, "task")} running</span>
       ${problems.length > 0 && html`<b class="late">${problems.join(", ")}</b>`}</header>
+    ${doc.browsable && doc.may.includes("bodies") && taskFinder(s.name, tick)}
     <table class="keys"><thead><tr><th class="name">Node</th><th class="past"><span class="unseen">Share</span></th><th class="n">Tasks</th></tr></thead>
       <tbody>${nodes.slice(0, maxNodes).map(([id, tasks]) => html`<tr key=${id}>
       <td class="name">${link("node", id)}</td><td class="past">${bar(tasks / most)}</td><td class="n">${num(tasks)}</td></tr>`)}</tbody></table>
     ${nodes.length > maxNodes && html`<p class="note">and ${plural(nodes.length - maxNodes, "more node")}</p>`}</section>`;
+}
+
+function taskFinder(name, tick) {
+  const key = view.tasks.get(name) ?? "";
+  const found = key && detail(`owners/task?${new URLSearchParams({ spread: name, key })}`, tick);
+  return html`<div class="finder"><label class="filter">${icon("search")}<input type="search" placeholder="Find a task" aria-label="Find a task of ${name}"
+      value=${key} autocomplete="off" spellcheck="false" oninput=${e => { view.tasks.set(name, e.target.value); }}/></label>
+    <span class="note" aria-live="polite">${found && describeHolder(found)}</span></div>`;
+}
+
+function describeHolder({ value, error }) {
+  if (error || !value) return error;
+  return value.node ? html`<span>It runs on ${link("node", value.node)}.</span>` : "No node runs this task.";
 }
 
 // Elections come first, because a directory can have thousands of locks.

@@ -10,6 +10,7 @@
 //	shop node NAME URL ADDR features like the first, with every feature and no fault
 //	shop node NAME URL ADDR gateway  like the first, with presence entries; NAME is gateway-N
 //	shop node NAME URL ADDR stores   like the first, with values in state stores
+//	shop node NAME URL ADDR tenants  like the first, with 5,000 schedules
 //	shop node NAME URL ADDR trouble  like the first, with faults to find and repair
 //	shop node NAME URL ADDR sagas    the same, with faults that cause neither a backlog nor a dead letter
 package main
@@ -49,7 +50,7 @@ func main() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		cancel()
 	}()
-	err := errors.New("usage: shop nats ADDR DIR | shop peer N DIR PEERS | shop node NAME URL ADDR [read|statuses|office|features|gateway|trouble|sagas]")
+	err := errors.New("usage: shop nats ADDR DIR | shop peer N DIR PEERS | shop node NAME URL ADDR [read|statuses|office|features|gateway|tenants|trouble|sagas]")
 	switch args := os.Args[1:]; {
 	case len(args) == 3 && args[0] == "nats":
 		err = runNATS(ctx, embedded.Config{Addr: args[1], Dir: args[2]})
@@ -136,6 +137,9 @@ func runNode(ctx context.Context, name, url, addr, mode string) error {
 		}
 	case "stores":
 		seed = seedStores
+	case "tenants":
+		tasks := handleFeatures(n)
+		seed = func(ctx context.Context, n *cluster.Node) error { return seedTenants(ctx, n, tasks) }
 	case "trouble":
 		t := &trouble{}
 		t.handle(n)
