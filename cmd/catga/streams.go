@@ -33,7 +33,7 @@ func newStreams(t *target) *cobra.Command {
 				case err != nil:
 					return err
 				}
-				return t.printSuccess(c, "All streams are up to date.")
+				return t.printSuccess(c, "All streams are up to date, except any state stores that this NATS user may not change.")
 			})
 		},
 	})
