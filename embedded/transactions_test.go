@@ -1,0 +1,81 @@
+package embedded
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/inspect/statestores"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/state"
+)
+
+func openCounters(t *testing.T, s *Server) *state.Store[int] {
+	t.Helper()
+	node := must(cluster.New(s.Conn(), cluster.Config{Cluster: string(shop)}))
+	t.Cleanup(func() { _ = node.Close() })
+	return must(state.Open[int](within(t, time.Minute), node, "counters"))
+}
+
+// countTogether increments counters that must always be equal.
+func countTogether(t *testing.T, counters *state.Store[int]) error {
+	keys := []string{"a", "b", "c", "d", "e", "f", "g", "h"}
+	_, err := counters.UpdateMany(t.Context(), keys, func(values map[string]int) error {
+		want := values["a"]
+		for _, key := range keys {
+			if values[key] != want {
+				natstest.Violationf(t, "the counter %s is %d, want %d like the first", key, values[key], want)
+			}
+			values[key]++
+		}
+		return nil
+	})
+	return err
+}
+
+func TestTransactionsAndTTLsSurviveGrowthRestoreAndNewKeys(t *testing.T) {
+	natstest.Slow(t)
+	t.Parallel()
+	cfgs := growingConfigs(t, "first")
+	readExpiry := func(s *Server) time.Time {
+		return must(statestores.Get(within(t, time.Minute), s.Conn(), string(shop), "counters", "session")).Expires
+	}
+
+	s := start(t, Config{Dir: cfgs[0].Dir, EncryptionKey: "first"})
+	counters := openCounters(t, s)
+	must(counters.Update(t.Context(), "session", func(*int) error { return nil }, state.TTL(time.Hour)))
+	must(0, countTogether(t, counters))
+	expiry := readExpiry(s)
+	must(0, s.Close())
+
+	check := func(after string, s *Server) {
+		must(0, countTogether(t, openCounters(t, s)))
+		if got := readExpiry(s); got.IsZero() || !got.Equal(expiry) {
+			t.Errorf("after %s, the session expires at %v, want %v", after, got, expiry)
+		}
+	}
+
+	grown := startAll(t, cfgs)
+	check("the growth", grown[0])
+
+	counters = openCounters(t, grown[1])
+	loading, stop := context.WithCancel(t.Context())
+	var load sync.WaitGroup
+	load.Go(func() {
+		for natsio.Sleep(loading, time.Millisecond) {
+			_ = countTogether(t, counters) // Either outcome leaves the counters equal.
+		}
+	})
+	cfg := Config{Dir: t.TempDir(), EncryptionKey: "second", RestoreFrom: backUp(t, grown[2].Conn(), t.TempDir(), "backup")}
+	stop()
+	load.Wait()
+
+	s = start(t, cfg)
+	check("the restore", s)
+	must(0, s.Close())
+
+	check("the rotation", start(t, Config{Dir: cfg.Dir, EncryptionKey: "third", OldEncryptionKey: "second"}))
+}
