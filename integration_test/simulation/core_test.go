@@ -14,6 +14,7 @@ import (
 type coreHistory struct {
 	shareHistory
 	rushHistory
+	bankHistory
 	ownerHistory
 	presenceCopies []presenceCopy
 	lives          []*process // all incarnations
@@ -75,6 +76,9 @@ func (w *world) startWatchers(p *process) {
 	if w.usesState() {
 		go w.watchStore(ctx, p)
 	}
+	if usesBank(w.Program) {
+		go w.watchBank(ctx, p)
+	}
 	if w.Does(program.Post) {
 		go w.followTopic(ctx, p)
 	}
@@ -123,6 +127,8 @@ func (w *world) invokeCore(ctx context.Context, p *process, c *call) (err error)
 		return updateValue(ctx, p, c)
 	case program.GetValue:
 		return getValue(ctx, p, c)
+	case program.Transact, program.Scan, program.Renew, program.GetSession:
+		return invokeBank(ctx, p, c)
 	case program.Replace:
 		return replaceInvoice(ctx, p.node, c)
 	case program.RunOnStart:
@@ -143,6 +149,7 @@ func (w *world) invokeCore(ctx context.Context, p *process, c *call) (err error)
 func (w *world) recordCore() {
 	w.recordOwners()
 	w.recordPresence()
+	w.recordBank()
 	logs, err := w.readLogs()
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -88,6 +88,7 @@ type call struct {
 	job        jobs.Job // what Get has returned
 	seen       []string // the entries of a log, or the jobs that List has returned
 	replies    []reply
+	values     bankValues
 }
 
 func (c *call) isOK() bool { return c.result == accepted }

@@ -151,8 +151,8 @@ func (w *world) joinWitness(ctx context.Context) (*witness, error) {
 // removeThings overwrites a lock, a key and two jobs, and removes them. Each bucket also gets an entry that stays, without
 // which the server would drop the whole block, and a final write that outdates its index.
 func (w *world) removeThings(ctx context.Context, v *witness, op program.Op) error {
-	increment := func(key string) error {
-		_, err := v.store.Update(ctx, key, func(n *int) error { *n++; return nil })
+	increment := func(key string, opts ...state.Option) error {
+		_, err := v.store.Update(ctx, key, func(n *int) error { *n++; return nil }, opts...)
 		return err
 	}
 	lock := func(name string) error {
@@ -160,6 +160,9 @@ func (w *world) removeThings(ctx context.Context, v *witness, op program.Op) err
 	}
 
 	errs := []error{v.finishErrand(ctx, "expired"), jobs.Start(ctx, v.node, "kept", cluster.Any(), errand{}, cluster.After(hour.Std()))}
+	if w.Does(program.Renew) {
+		errs = append(errs, increment("kept"), increment("expired", state.TTL(hour.Std())), increment("expired", state.TTL(second.Std())))
+	}
 	sleep(errandRetention + 5*second)
 	errs = append(errs, v.finishErrand(ctx, "deleted"), jobs.Delete(ctx, v.node, "deleted"))
 	errs = append(errs, increment("kept"), increment("deleted"), increment("deleted"), v.store.Delete(ctx, "deleted"))
@@ -201,6 +204,7 @@ func (v *witness) lookOnce(ctx context.Context, jobIDs []string) (map[string]boo
 		return nil, err
 	}
 	exists := map[string]bool{"the released lock": holder.Node != "", "the deleted key": values["deleted"] > 0}
+	exists["the expired key"] = values["expired"] > 0
 
 	page, err := jobs.List(ctx, v.node, jobs.Filter{Limit: 1000})
 	if err != nil {

@@ -24,4 +24,5 @@ var bugs = slices.Concat(
 	monitoringBugs,
 	storageBugs,
 	timeBugs,
+	transactionBugs,
 )

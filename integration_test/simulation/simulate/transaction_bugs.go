@@ -1,0 +1,44 @@
+package main
+
+const (
+	transactionFeatures = "only,send,any,nodes,latency,transactions"
+	expiryFeatures      = "only,send,any,ttl"
+)
+
+var transactionBugs = []bug{
+	{
+		name: "batch-drops-writes", feature: "transactions", features: transactionFeatures,
+		under: "state", function: "transaction.buildBatch",
+		old: "return append(conditions, writes...)", new: "if $on { writes = writes[:1] }; $0",
+	},
+	{
+		name: "read-key-is-no-condition", feature: "transactions", features: transactionFeatures,
+		under: "state", function: "transaction.buildBatch",
+		old: "for i, m := range tx.writes {", new: "$0 if $on && m == nil { continue };",
+	},
+	{
+		name: "scan-ends-early", feature: "transactions", features: transactionFeatures,
+		under: "state", function: "bucket.readPrefix",
+		old: "collect := func(m read.Message) {", new: "$0 if $on && len(latest) == 3 { return };",
+	},
+	{
+		name: "watcher-splits-batch", feature: "transactions", features: transactionFeatures,
+		under: "state", function: "Store.WatchPrefix",
+		old: "isFirst = false", new: "$0; if $on && len(batch) > 1 && !yield(batch[:1], nil) { return nil, errStopped }",
+	},
+	{
+		name: "get-ignores-expiry", feature: "expiry", features: expiryFeatures,
+		under: "state", function: "bucket.readLive",
+		new: "if $on { return b.readKey(ctx, key) }",
+	},
+	{
+		name: "lifetime-halved", feature: "expiry", features: expiryFeatures,
+		under: "internal/inspect/statestores", function: "ExpiryOf",
+		old: "return m.Time.Add(lifetime)", new: "if $on { lifetime /= 2 }; $0",
+	},
+	{
+		name: "watcher-ignores-expiry", feature: "expiry", features: expiryFeatures,
+		under: "state", function: "watcher.poll",
+		new: "if $on { return nil }",
+	},
+}
