@@ -2,6 +2,7 @@ package embedded
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"testing"
 	"time"
@@ -62,10 +63,13 @@ func TestTransactionsAndTTLsSurviveGrowthRestoreAndNewKeys(t *testing.T) {
 	check("the growth", grown[0])
 
 	counters = openCounters(t, grown[1])
+	js := jetStream(t, grown[1].Conn())
+	padding := make([]byte, 300_000) // It spreads the changes during the backup over several pages.
 	loading, stop := context.WithCancel(t.Context())
 	var load sync.WaitGroup
 	load.Go(func() {
-		for natsio.Sleep(loading, time.Millisecond) {
+		for n := 0; natsio.Sleep(loading, time.Millisecond); n++ {
+			_, _ = js.Publish(loading, shop.StateBucket("counters").KeySubject(fmt.Sprint("padding.", n%8)), padding)
 			_ = countTogether(t, counters) // Either outcome leaves the counters equal.
 		}
 	})

@@ -18,7 +18,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/embedded/internal/snapshot"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 const (
@@ -55,6 +57,10 @@ type streamCopy struct {
 	index     []indexEntry // the messages that are not known to be removed, in order
 	consumers map[string]consumer
 
+	// mayLackKeys is set by a page of a state store that stops short of its replica's end. That page omits the keys that were
+	// rewritten later, and the end of a replica that lags behind would not have them either.
+	mayLackKeys bool
+
 	tailFile *os.File
 	tail     *snapshot.Writer
 }
@@ -71,6 +77,11 @@ func (c *streamCopy) path(file string) string { return filepath.Join(c.dir, file
 // isOf reports whether info, which may be nil, describes the stream that was copied.
 func (c *streamCopy) isOf(info *jetstream.StreamInfo) bool {
 	return info != nil && info.Created.Equal(c.listed.Created) && reflect.DeepEqual(info.Config, c.listed.Config)
+}
+
+// isExact reports whether the copy equals the stream in info. A page from a follower can be ahead of the leader's report.
+func (c *streamCopy) isExact(info *jetstream.StreamInfo) bool {
+	return c.synced == versionOf(info.State) && c.last <= info.State.LastSeq
 }
 
 func (c *streamCopy) hasChanges() bool { return c.synced != c.base || c.last != c.base.lastSeq }
@@ -164,10 +175,37 @@ func (c *streamCopy) readToEnd(ctx context.Context, seq uint64) error {
 	defer c.dropReplaced(len(c.index))
 	for {
 		atEnd, err := c.readPage(ctx, seq)
-		if err != nil || atEnd && c.last >= seq {
+		if err != nil {
 			return err
 		}
+
+		if atEnd && c.mayLackKeys {
+			seq, err = c.readFurthestEnd(ctx)
+			if err != nil {
+				return err
+			}
+			c.mayLackKeys = false
+		}
+		if atEnd && c.last >= seq {
+			return nil
+		}
 	}
+}
+
+// readFurthestEnd returns a sequence that no replica had passed before the call.
+func (c *streamCopy) readFurthestEnd(ctx context.Context) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*natsio.RequestTimeout)
+	defer cancel()
+	if err := read.AwaitApplied(ctx, c.nc, c.name); err != nil {
+		return 0, err
+	}
+
+	js, _ := jetstream.New(c.nc) // Only options can make it fail.
+	info, err := read.CurrentInfo(ctx, js, c.name)
+	if err != nil {
+		return 0, err
+	}
+	return info.State.LastSeq, nil
 }
 
 // readPage adds the next messages, and reports whether the replica that served them had no more.
@@ -194,7 +232,12 @@ func (c *streamCopy) readPage(ctx context.Context, reached uint64) (atEnd bool, 
 		c.index = append(c.index, indexEntry{m.Seq, maphash.String(c.seed, m.Subject)})
 		c.last = m.Seq
 	}
-	return page[len(page)-1].Pending() == 0, nil
+
+	atEnd = page[len(page)-1].Pending() == 0
+	if !atEnd && wire.IsStateStream(c.name) && c.listed.Config.Replicas > 1 {
+		c.mayLackKeys = true
+	}
+	return atEnd, nil
 }
 
 // encodeHeader returns headers as the server stores them.
