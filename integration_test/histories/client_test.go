@@ -80,7 +80,7 @@ func (c client) respond(ctx context.Context, r request) response {
 }
 
 func (c client) perform(ctx context.Context, r request) (seen values, err error) {
-	switch r.Method {
+	switch r.Verb {
 	case "Get":
 		seen[r.Reads[0]], err = c.store.Get(ctx, r.nameKey(r.Reads[0]))
 		if errors.Is(err, state.ErrNotFound) {

@@ -20,7 +20,7 @@ type values [keyCount]int
 type request struct {
 	ID     int
 	Round  int
-	Method string
+	Verb   string
 	Reads  []int
 	Writes map[int]int // Each value is the ID, or zero for a deletion.
 }
@@ -43,15 +43,15 @@ func chooseRequest(random *rand.Rand, id int) request {
 	keys := random.Perm(keyCount)
 	a, b := keys[0], keys[1]
 	choices := []request{
-		{Method: "Get", Reads: keys[:1]},
-		{Method: "WithPrefix", Reads: keys},
-		{Method: "Update", Reads: keys[:1], Writes: map[int]int{a: id}},
-		{Method: "Delete", Writes: map[int]int{a: 0}},
-		{Method: "UpdateMany", Reads: keys[:3]},
-		{Method: "UpdateMany", Reads: keys[:2], Writes: map[int]int{a: id}},
-		{Method: "UpdateMany", Reads: keys[:2], Writes: map[int]int{a: id, b: id}},
-		{Method: "UpdateMany", Reads: keys, Writes: map[int]int{a: id, b: id}},
-		{Method: "UpdateMany", Reads: keys[:3], Writes: map[int]int{a: id, b: 0}},
+		{Verb: "Get", Reads: keys[:1]},
+		{Verb: "WithPrefix", Reads: keys},
+		{Verb: "Update", Reads: keys[:1], Writes: map[int]int{a: id}},
+		{Verb: "Delete", Writes: map[int]int{a: 0}},
+		{Verb: "UpdateMany", Reads: keys[:3]},
+		{Verb: "UpdateMany", Reads: keys[:2], Writes: map[int]int{a: id}},
+		{Verb: "UpdateMany", Reads: keys[:2], Writes: map[int]int{a: id, b: id}},
+		{Verb: "UpdateMany", Reads: keys, Writes: map[int]int{a: id, b: id}},
+		{Verb: "UpdateMany", Reads: keys[:3], Writes: map[int]int{a: id, b: 0}},
 	}
 
 	r := choices[random.IntN(len(choices))]

@@ -38,7 +38,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 
 func (c client) performWithBug(ctx context.Context, r request) (values, error) {
 	switch {
-	case r.Method != "UpdateMany":
+	case r.Verb != "UpdateMany":
 	case c.bug == writeSkew && len(r.Writes) > 0:
 		return c.transactWithSnapshotIsolation(ctx, r)
 	case c.bug == tornRead && len(r.Writes) == 0:
@@ -49,7 +49,7 @@ func (c client) performWithBug(ctx context.Context, r request) (values, error) {
 
 // transactWithSnapshotIsolation reads a consistent snapshot, but detects conflicts only for the keys that it writes.
 func (c client) transactWithSnapshotIsolation(ctx context.Context, r request) (values, error) {
-	snapshot, err := c.perform(ctx, request{Round: r.Round, Method: r.Method, Reads: r.Reads})
+	snapshot, err := c.perform(ctx, request{Round: r.Round, Verb: r.Verb, Reads: r.Reads})
 	if err != nil {
 		return snapshot, err
 	}
@@ -67,7 +67,7 @@ func (c client) transactWithSnapshotIsolation(ctx context.Context, r request) (v
 // readSeparately returns values that were each current during the call, but not at the same moment.
 func (c client) readSeparately(ctx context.Context, r request) (seen values, err error) {
 	for _, key := range r.Reads {
-		one, err := c.perform(ctx, request{Round: r.Round, Method: "Get", Reads: []int{key}})
+		one, err := c.perform(ctx, request{Round: r.Round, Verb: "Get", Reads: []int{key}})
 		if err != nil {
 			return seen, err
 		}
