@@ -56,7 +56,9 @@ func Next(line, zone string, stored, after time.Time) (time.Time, error) {
 				continue
 			}
 			fallthrough // Some zones skip midnight when daylight saving time begins.
-		case !matches(2, t.Hour()), !matches(1, t.Minute()):
+		case !matches(2, t.Hour()):
+			t = skipHour(t)
+		case !matches(1, t.Minute()):
 			t = t.Truncate(time.Minute).Add(time.Minute)
 		case !matches(0, t.Second()):
 			t = t.Add(time.Second)
@@ -65,6 +67,17 @@ func Next(line, zone string, stored, after time.Time) (time.Time, error) {
 		}
 	}
 	return time.Time{}, fmt.Errorf("no date matches %q", line)
+}
+
+// skipHour returns the start of the next hour. Before a change of the zone's offset, which can begin another hour early, it
+// advances by only a minute.
+func skipHour(t time.Time) time.Time {
+	minute := t.Truncate(time.Minute)
+	next := minute.Add(time.Duration(60-t.Minute()) * time.Minute)
+	if _, change := t.ZoneBounds(); !change.IsZero() && change.Before(next) {
+		return minute.Add(time.Minute)
+	}
+	return next
 }
 
 // matches reports whether the field's text includes value.
