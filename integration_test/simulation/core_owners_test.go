@@ -47,8 +47,10 @@ type ownerHistory struct {
 }
 
 type taskList struct {
-	keys  []string
-	since duration
+	keys   []string
+	since  duration
+	nodes  map[string]string // the argument of Assign; nil if all members call Set
+	hasher string            // the member that calls Set although the others call Assign, if any
 }
 
 type taskFault struct {
@@ -71,7 +73,7 @@ type stop struct {
 }
 
 func (w *world) registerSpread(p *process) {
-	if !w.Does(program.SetTasks) {
+	if !w.Does(program.SetTasks, program.AssignTasks) {
 		return
 	}
 	tasks := cluster.Spread(p.node, spreadName, func(ctx context.Context, key string, t cluster.Term) error {
@@ -88,11 +90,40 @@ func (w *world) registerSpread(p *process) {
 }
 
 func (w *world) applyListLocked(p *process) {
-	if p.tasks != nil && !p.isDead && len(w.lists) > 0 {
-		if err := p.tasks.Set(w.lists[len(w.lists)-1].keys); err != nil {
-			panic(err)
+	if p.tasks == nil || p.isDead || len(w.lists) == 0 {
+		return
+	}
+
+	var err error
+	if l := w.lists[len(w.lists)-1]; l.nodes == nil || l.hasher == p.id {
+		err = p.tasks.Set(l.keys)
+	} else {
+		err = p.tasks.Assign(l.nodes)
+	}
+	if err != nil {
+		panic(err)
+	}
+}
+
+func (w *world) newTaskList(op program.Op) taskList {
+	l := taskList{keys: append(slices.Clone(steadyKeys), failingKey), since: now()}
+	for i, key := range optionalKeys {
+		if op.Value>>i&1 == 1 {
+			l.keys = append(l.keys, key)
 		}
 	}
+	if op.Do == program.SetTasks {
+		return l
+	}
+
+	l.nodes = map[string]string{}
+	for i, key := range l.keys {
+		l.nodes[key] = nameMember(w.PreferredNode(op, i))
+	}
+	if op.Fails {
+		l.hasher = nameMember(op.Node)
+	}
+	return l
 }
 
 // holdUntilCanceled records a term whose function needs holderCleanup to return.
@@ -113,14 +144,8 @@ func (w *world) performOwnerOp(p *process, op program.Op) {
 	defer w.mu.Unlock()
 	logf("%s: %s %q %b %v", nameMember(op.Node), op.Do, op.Name, op.Value, op.For)
 	switch op.Do {
-	case program.SetTasks:
-		keys := append(slices.Clone(steadyKeys), failingKey)
-		for i, key := range optionalKeys {
-			if op.Value>>i&1 == 1 {
-				keys = append(keys, key)
-			}
-		}
-		w.lists = append(w.lists, taskList{keys, now()})
+	case program.SetTasks, program.AssignTasks:
+		w.lists = append(w.lists, w.newTaskList(op))
 		for _, p := range w.lives {
 			w.applyListLocked(p)
 		}

@@ -95,7 +95,7 @@ func (w *world) performCore(ctx context.Context, p *process, op program.Op) {
 		w.performShares(p, op)
 	case program.Rush:
 		w.performRush(ctx, p, op)
-	case program.SetTasks, program.FailTask, program.FailReady, program.FailAllReady, program.OpenSession:
+	case program.SetTasks, program.AssignTasks, program.FailTask, program.FailReady, program.FailAllReady, program.OpenSession:
 		w.performOwnerOp(p, op)
 		sleep(op.For) // The cluster is not at rest until then.
 	case program.Relay:

@@ -92,9 +92,9 @@ func (k *checker) checkTaskPlacement() {
 	slices.Sort(running)
 	for _, v := range k.views {
 		var want []string
-		for _, key := range k.lists[len(k.lists)-1].keys {
-			owner, _ := v.Owner(spreadName, key)
-			want = append(want, key+" on "+owner.ID)
+		list := k.lists[len(k.lists)-1]
+		for _, key := range list.keys {
+			want = append(want, key+" on "+list.findOwner(v.View, key))
 		}
 		slices.Sort(want)
 		if k.finds(!slices.Equal(running, want)) {
@@ -106,6 +106,18 @@ func (k *checker) checkTaskPlacement() {
 			}
 		}
 	}
+}
+
+// findOwner returns where a key must run in a cluster at rest, whose members are all ready.
+func (l taskList) findOwner(v cluster.View, key string) string {
+	isMember := func(id string) bool {
+		return slices.ContainsFunc(v.Members, func(m cluster.Member) bool { return m.ID == id })
+	}
+	if isMember(l.nodes[key]) && !isMember(l.hasher) {
+		return l.nodes[key]
+	}
+	owner, _ := v.Owner(spreadName, key)
+	return owner.ID
 }
 
 func (k *checker) checkTaskGaps() {
@@ -145,7 +157,8 @@ func (k *checker) checkSharedFailures() {
 	}
 }
 
-// listMovedTasks returns the terms of tasks that were canceled on a running node although their keys stayed listed.
+// listMovedTasks returns the terms of tasks that were canceled on a running node although their keys stayed listed
+// and kept their assignments.
 func (k *checker) listMovedTasks() (moved []*term) {
 	for _, t := range k.terms {
 		key, isTask := strings.CutPrefix(t.Name, taskPrefix)
@@ -154,11 +167,30 @@ func (k *checker) listMovedTasks() (moved []*term) {
 		}
 		isRemoved := slices.ContainsFunc(k.lists, func(l taskList) bool { return l.since == t.end && !slices.Contains(l.keys, key) })
 		hasFailed := key == failingKey && slices.ContainsFunc(k.taskFaults, func(f taskFault) bool { return f.at == t.end })
-		if !isRemoved && !hasFailed {
+		if !isRemoved && !hasFailed && !k.mayBeReassigned(key, t.end) {
 			moved = append(moved, t)
 		}
 	}
 	return moved
+}
+
+// mayBeReassigned reports whether the assignment of a key has just changed, or may have begun or ceased to apply.
+func (k *checker) mayBeReassigned(key string, at duration) bool {
+	var current taskList
+	for _, l := range k.lists {
+		if l.since > at {
+			break
+		}
+		differs := l.nodes[key] != current.nodes[key] || l.hasher != current.hasher
+		if differs && at <= l.since+k.grace() {
+			return true
+		}
+		current = l
+	}
+
+	// The assignments apply once the only member that calls Set is gone.
+	stillHashes := func(p *process) bool { return p.id == current.hasher && p.isUp(at, at+millisecond) }
+	return current.hasher != "" && !slices.ContainsFunc(k.lives, stillHashes)
 }
 
 // mayGainOwner reports whether a key of a running node may move at a time, because a node has just begun to take part

@@ -8,6 +8,7 @@ import (
 // The operations on spreads, readiness and locks that serve as a directory.
 const (
 	SetTasks     Verb = "set-tasks"      // All members list the keys that the bits of Op.Value select.
+	AssignTasks  Verb = "assign-tasks"   // Like SetTasks, with the nodes of PreferredNode. If Op.Fails, Op.Node still calls Set.
 	FailTask     Verb = "fail-task"      // The running task of one key returns an error, or panics unless Op.Fails is set.
 	FailReady    Verb = "fail-ready"     // Config.Ready of a member fails for Op.For. With this operation, members use Run.
 	FailAllReady Verb = "fail-all-ready" // The same for all members, which notice it up to 3 s apart.
@@ -16,6 +17,7 @@ const (
 
 const (
 	useSpread    = "spread"
+	useAssign    = "assign"
 	useReadiness = "readiness"
 	useSessions  = "sessions"
 )
@@ -41,6 +43,27 @@ func (g *generator) addOwners() {
 		ops = append(ops, next)
 	}
 	g.program.Ops = ops
+	g.addAssignments()
+}
+
+// keyChoices is the number of lists that the low bits of Op.Value can select.
+const keyChoices = 16
+
+// addAssignments turns most SetTasks into AssignTasks.
+func (g *generator) addAssignments() {
+	for i := range g.program.Ops {
+		op := &g.program.Ops[i]
+		if op.Do == SetTasks && g.on[useAssign] && !g.oneIn(5) {
+			op.Do = AssignTasks
+			op.Value += keyChoices * g.IntN(4)
+			op.Fails = g.oneIn(4)
+		}
+	}
+}
+
+// PreferredNode returns the member to which an AssignTasks gives the key with an index. It can be one that never joins.
+func (p Program) PreferredNode(op Op, key int) int {
+	return 1 + key*(op.Value/keyChoices)%(p.Nodes+1)
 }
 
 func (g *generator) chooseOwnerOp(feature string) Op {
@@ -54,5 +77,5 @@ func (g *generator) chooseOwnerOp(feature string) Op {
 	case g.oneIn(5):
 		return Op{Do: FailTask, Fails: g.oneIn(2)}
 	}
-	return Op{Do: SetTasks, Value: g.IntN(16)}
+	return Op{Do: SetTasks, Value: g.IntN(keyChoices)}
 }
