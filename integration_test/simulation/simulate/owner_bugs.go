@@ -4,7 +4,7 @@ var ownerBugs = []bug{
 	{
 		name: "removed-task-runs", feature: "spreads", features: "only,send,any,nodes,spread",
 		under: "cluster", function: "Tasks.findStopCause",
-		new: "if $on && owners.isOwner(s.node.id, key) { return nil }",
+		new: "if $on && plan.isOwner(s.node.id, key) { return nil }",
 	},
 	{
 		name: "set-restarts-tasks", feature: "spreads", features: "only,send,any,nodes,spread",
@@ -14,7 +14,7 @@ var ownerBugs = []bug{
 	{
 		name: "task-not-adopted", feature: "spreads", features: "only,send,any,nodes,faults,storm,kill,spread",
 		under: "cluster", function: "Tasks.superviseTasks",
-		old: "slices.Equal(owners, appliedOwners)", new: "($0 || $on && len(owners) < len(appliedOwners))",
+		old: "slices.Equal(plan.owners, applied.owners)", new: "($0 || $on && len(plan.owners) < len(applied.owners))",
 	},
 	{
 		name: "task-lock-per-node", feature: "spreads", features: "only,send,any,nodes,faults,storm,leave,spread",
