@@ -144,8 +144,8 @@ func selectSample(states []state, s setup) (sample []state) {
 	if s.Overwrites {
 		pattern = regexp.MustCompile(`^recover:.*:N.(key|blk)`)
 	}
-	if s.Transacts { // A transaction is half done between any two writes to a block.
-		pattern = regexp.MustCompile(`^(transact|collect):.*:N.blk`)
+	if s.Transacts { // A transaction is half done between any two writes to a block. The first TTL updates the stream.
+		pattern = regexp.MustCompile(`^(transact|collect):.*:N.blk|^expire:rename:meta`)
 	}
 
 	seen := map[string]bool{}
