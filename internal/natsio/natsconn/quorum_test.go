@@ -22,7 +22,7 @@ func TestSearchesBackOff(t *testing.T) {
 
 			began := time.Now()
 			searches := 0
-			searchWhile(ctx, func() bool { return time.Since(began) < stall }, func() { searches++ })
+			searchWhile(ctx, func() bool { return time.Since(began) < stall }, func() {}, func() { searches++ })
 			if searches < want[0] || searches > want[1] {
 				t.Errorf("a stall of %v caused %d searches, want %d to %d", stall, searches, want[0], want[1])
 			}

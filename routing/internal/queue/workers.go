@@ -173,3 +173,10 @@ func (q *runQueue) close() {
 		close(wake)
 	}
 }
+
+// hasSpareWorkers reports whether releaseIdleWorkers would stop any.
+func (q *runQueue) hasSpareWorkers() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.idle) > 1
+}

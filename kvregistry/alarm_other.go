@@ -1,0 +1,5 @@
+//go:build !linux
+
+package kvregistry
+
+func openAlarm() alarm { return nil }
