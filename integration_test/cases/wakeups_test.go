@@ -37,10 +37,10 @@ func countWakeups() map[string]int64 {
 // The profile covers the whole process, so this test must not be parallel.
 func TestIdleNodeSleeps(t *testing.T) {
 	const nodes, period, limit = 4, 30 * time.Second, 18
-	runtime.SetBlockProfileRate(1)
 	defer runtime.SetBlockProfileRate(0)
 
 	runSite(t, func(s site) {
+		runtime.SetBlockProfileRate(1) // The start of a server resets it.
 		for i := range nodes {
 			n := s.newNode(fmt.Sprint("n", i))
 			cluster.Handle(n, func(context.Context, *cluster.Msg[idleJob]) error { return nil })

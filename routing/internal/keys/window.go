@@ -34,6 +34,13 @@ const (
 
 func newWindow() window { return window{limit: 1, batchLimit: 1, mixedBatchLimit: 1} }
 
+// mayWiden reports whether widen would raise a limit although no message is waiting.
+func (w *window) mayWiden() bool {
+	wider := *w
+	wider.widen(false)
+	return wider.limit != w.limit || wider.batchLimit != w.batchLimit
+}
+
 // widen raises the limits by one step. Offers go stale while all handlers are slow, so a saturated window with waiting
 // messages also probes beyond its capacity, until the next reply corrects it.
 func (w *window) widen(waiting bool) {
