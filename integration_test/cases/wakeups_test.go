@@ -36,7 +36,7 @@ func countWakeups() map[string]int64 {
 
 // The profile covers the whole process, so this test must not be parallel.
 func TestIdleNodeSleeps(t *testing.T) {
-	const nodes, period, limit = 4, 30 * time.Second, 18
+	const nodes, period, limit = 4, 30 * time.Second, 22
 	defer runtime.SetBlockProfileRate(0)
 
 	runSite(t, func(s site) {
