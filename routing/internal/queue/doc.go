@@ -25,7 +25,7 @@
 //   - When does a node pull, acknowledge and extend deadlines? puller.go, inflight.go and extend.go.
 //     What if an election drops an ack? recentacks.go. Why does a release spare running messages? claims.go.
 //     How many messages does it request? window.go. What does it do while idle, and how do the shares stay even? watch.go.
-//     When does it skip its ticks? sleep.go.
+//     When does it skip its ticks? sleep.go. Why do only a few of many nodes pull for a trickle? turns.go.
 //   - Why does a slow kind not block a mailbox? overflow.go. How does a node notice missed broadcasts? missed.go.
 //   - When does it prefetch? prefetch.go and speed.go. Where do those messages wait? workers.go.
 //   - When does a prefetched message move to another node? handover.go.
