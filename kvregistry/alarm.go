@@ -16,8 +16,8 @@ type alarm interface {
 
 // runAlarm replaces the polling of the lease with an alarm until the registry stops, if the system has one.
 func (l *ownLease) runAlarm() {
-	// The clock of testing/synctest has no monotonic reading, and stands still while a goroutine reads a file.
-	if now := time.Now(); now == now.Round(0) { //nolint:staticcheck,revive // Equal ignores that difference.
+	// The fake time of testing/synctest begins in the year 2000, and stands still while a goroutine reads a file.
+	if time.Now().Year() < 2020 {
 		return
 	}
 
