@@ -3,6 +3,7 @@ package recovery
 import (
 	"context"
 	"fmt"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -75,3 +76,5 @@ func (f *etcdFleet) awaitRecovery(ctx context.Context) error {
 }
 
 func (*etcdFleet) countMessages() (uint64, error) { return 0, nil }
+
+func (*etcdFleet) listClientPIDs() []int { return []int{os.Getpid()} }

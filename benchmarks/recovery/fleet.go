@@ -34,6 +34,7 @@ type fleet struct {
 	processes []*bench.Process // those with nodes
 	clients   []*bench.Process // those without a server
 	observer  *cluster.Node
+	monitor   string // the monitoring address of the first embedded server
 	members   []string
 	probed    int // the number of rounds of probes so far
 }
@@ -80,10 +81,12 @@ func (f *fleet) startEmbeddedServers(ctx context.Context) (url string, _ error) 
 	}
 	f.onClose(func() { _ = os.RemoveAll(dir) })
 
-	ports, err := bench.FreePorts(2 * servers)
+	ports, err := bench.FreePorts(2*servers + 1)
 	if err != nil {
 		return "", err
 	}
+	f.monitor = fmt.Sprint("127.0.0.1:", ports[2*servers])
+
 	var peers, urls []string
 	for i := range servers {
 		peers = append(peers, fmt.Sprintf("n%d=127.0.0.1:%d", i, ports[i]))
@@ -94,6 +97,9 @@ func (f *fleet) startEmbeddedServers(ctx context.Context) (url string, _ error) 
 		name := fmt.Sprint("n", i)
 		cfg := embedded.Config{Name: name, Dir: filepath.Join(dir, name), Addr: urls[i]}
 		cfg.Cluster = embedded.Cluster{Name: clusterName, Peers: peers, ElectionTimeout: f.electionTimeout}
+		if i == 0 {
+			cfg.Monitor = f.monitor
+		}
 		p, err := f.addProcess(processConfig{Nodes: 1, Server: cfg})
 		if err != nil {
 			return "", err
@@ -112,6 +118,7 @@ func (f *fleet) addProcess(cfg processConfig) (*bench.Process, error) {
 
 	f.processes = append(f.processes, p)
 	f.nodes += cfg.Nodes
+	cfg.Mail = f.mail
 	cfg.IsBusy = f.name == caseBusy
 	return p, p.Tell(cfg)
 }
@@ -158,8 +165,8 @@ func (f *fleet) awaitCounters(ctx context.Context, isDone func(counters) bool) e
 	return ctx.Err()
 }
 
-// awaitRecovery waits for the locks, and then for a new mail and a new broadcast on every node. Limited servers have no CPU
-// time for that burst, so only their locks count.
+// awaitRecovery waits for the locks, and then for a queued message, and for a new mail and a new broadcast on every node that
+// takes them. Limited servers have no CPU time for that burst, so only their locks count.
 func (f *fleet) awaitRecovery(ctx context.Context) error {
 	if err := f.awaitHolders(ctx); err != nil || f.name == caseStall {
 		return err
@@ -190,6 +197,13 @@ func (f *fleet) planProbes() (names map[string]bool, sends []func(context.Contex
 	f.probed++
 	names = map[string]bool{}
 
+	queued := work{Probe: fmt.Sprint(f.probed, "-any")}
+	names[queued.Probe] = true
+	sends = append(sends, func(ctx context.Context) error { return f.observer.Send(ctx, cluster.Any(), queued) })
+	if f.mail == "none" {
+		return names, sends
+	}
+
 	broadcast := work{Probe: fmt.Sprint(f.probed, "-all-"), IsBroadcast: true}
 	sends = append(sends, func(ctx context.Context) error { return f.observer.Send(ctx, cluster.All(), broadcast) })
 	for _, id := range f.members {
@@ -212,6 +226,13 @@ func (f *fleet) planProbes() (names map[string]bool, sends []func(context.Contex
 func (f *fleet) countMessages() (uint64, error) {
 	sum, err := sumCounters(f.clients)
 	return sum.Messages, err
+}
+
+func (f *fleet) listClientPIDs() (pids []int) {
+	for _, p := range f.clients {
+		pids = append(pids, p.PID())
+	}
+	return pids
 }
 
 func sumCounters(processes []*bench.Process) (sum counters, _ error) {

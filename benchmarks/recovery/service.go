@@ -33,6 +33,7 @@ type processConfig struct {
 	Nodes  int
 	URL    string
 	Server embedded.Config
+	Mail   cluster.MailPolicy
 	IsBusy bool
 }
 
@@ -132,7 +133,7 @@ func (s *service) joinNode(ctx context.Context) (*cluster.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	node, err := cluster.New(srv.Conn(), cluster.Config{Cluster: clusterName, Node: s.Server.Name, Log: s.Server.Log})
+	node, err := cluster.New(srv.Conn(), cluster.Config{Cluster: clusterName, Node: s.Server.Name, Mail: s.Mail, Log: s.Server.Log})
 	if err != nil {
 		return nil, err
 	}

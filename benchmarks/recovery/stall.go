@@ -21,6 +21,7 @@ const (
 
 type round struct {
 	calm, stalled usage
+	entries       raftRates
 	recovery      time.Duration
 }
 
@@ -55,8 +56,12 @@ func startSystem(ctx context.Context, s system) error {
 }
 
 func (c scenario) measureRound(ctx context.Context, s system) (r round, err error) {
-	natsio.Sleep(ctx, calmTime/2)
-	r.calm, err = measureUsage(ctx, s, calmTime)
+	if f, ok := s.(*fleet); ok && c.name == caseTrickle {
+		r.calm, r.entries, err = f.measureTrickle(ctx)
+	} else {
+		natsio.Sleep(ctx, calmTime/2)
+		r.calm, err = measureUsage(ctx, s, calmTime)
+	}
 	if err != nil {
 		return r, err
 	}

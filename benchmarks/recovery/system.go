@@ -19,6 +19,8 @@ type system interface {
 	// countMessages returns how many messages the clients have sent, or 0 if that is unknown.
 	countMessages() (uint64, error)
 	listServers() []*bench.Process
+	// listClientPIDs returns the processes that have clients but no server.
+	listClientPIDs() []int
 	close()
 }
 
@@ -41,10 +43,11 @@ func (r *resources) close() {
 
 // usage is the load of a period.
 type usage struct {
-	share    float64 // of a core, for the busiest server
-	cores    float64 // for all servers
-	memory   int     // in MiB, for the largest server
-	messages float64 // per second, from all clients
+	share       float64 // of a core, for the busiest server
+	cores       float64 // for all servers
+	clientCores float64 // for all clients
+	memory      int     // in MiB, for the largest server
+	messages    float64 // per second, from all clients
 }
 
 func measureUsage(ctx context.Context, s system, period time.Duration) (u usage, _ error) {
@@ -54,6 +57,7 @@ func measureUsage(ctx context.Context, s system, period time.Duration) (u usage,
 
 	seconds := after.at.Sub(before.at).Seconds()
 	u.messages = float64(after.messages-before.messages) / seconds
+	u.clientCores = (after.clientCPU - before.clientCPU).Seconds() / seconds
 	u.memory = after.memory >> 20
 	for i := range servers {
 		share := (after.cpu[i] - before.cpu[i]).Seconds() / seconds
@@ -64,20 +68,26 @@ func measureUsage(ctx context.Context, s system, period time.Duration) (u usage,
 }
 
 type meters struct {
-	messages uint64
-	cpu      [servers]time.Duration
-	memory   int
-	at       time.Time
+	messages  uint64
+	cpu       [servers]time.Duration
+	clientCPU time.Duration
+	memory    int
+	at        time.Time
 }
 
 func readMeters(s system) (m meters, err error) {
 	m.messages, err = s.countMessages()
 	for i, p := range s.listServers() {
-		cpu, cpuErr := readCPUTime(p)
+		cpu, cpuErr := readCPUTime(p.PID())
 		memory, memoryErr := readResidentBytes(p)
 		m.cpu[i] = cpu
 		m.memory = max(m.memory, memory)
 		err = errors.Join(err, cpuErr, memoryErr)
+	}
+	for _, pid := range s.listClientPIDs() {
+		cpu, cpuErr := readCPUTime(pid)
+		m.clientCPU += cpu
+		err = errors.Join(err, cpuErr)
 	}
 	m.at = time.Now()
 	return m, err

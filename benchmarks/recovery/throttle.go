@@ -19,8 +19,8 @@ const (
 	quotaPeriod = 100 * time.Millisecond
 )
 
-func readCPUTime(p *bench.Process) (time.Duration, error) {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID()))
+func readCPUTime(pid int) (time.Duration, error) {
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0, err
 	}
@@ -34,14 +34,14 @@ func readCPUTime(p *bench.Process) (time.Duration, error) {
 
 // throttle limits a process to a share of a core until ctx is done.
 func throttle(ctx context.Context, p *bench.Process, share float64) error {
-	previous, err := readCPUTime(p)
+	previous, err := readCPUTime(p.PID())
 	if err != nil {
 		return err
 	}
 
 	paidAt := time.Now() // when the quota covers all CPU time so far
 	for natsio.Sleep(ctx, clockTick) {
-		used, err := readCPUTime(p)
+		used, err := readCPUTime(p.PID())
 		if err != nil {
 			return err
 		}
