@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/natstest/testbed"
 )
@@ -120,6 +122,44 @@ func TestContendedLockSlowsNoRetries(t *testing.T) {
 			if got := n.pacer.IsSlowing(); got != c.wantSlowing {
 				s.t.Errorf("after %q, IsSlowing() = %t, want %t", c.err, got, c.wantSlowing)
 			}
+		}
+	})
+}
+
+// countReads counts the requests that read the changes of the members, once they reach the server.
+func (s site) countReads() *atomic.Int32 {
+	reads := new(atomic.Int32)
+	if _, err := s.server.Conn().Subscribe("$JS.API.DIRECT.GET.KV_catga_test", func(*nats.Msg) { reads.Add(1) }); err != nil {
+		s.t.Fatal(err)
+	}
+	return reads
+}
+
+func TestMemberOfALargeClusterPollsLess(t *testing.T) {
+	runSite(t, func(s site) {
+		n := s.join(Config{Node: "a"})
+		reads := s.countReads()
+		time.Sleep(12 * pollInterval) // The time is fake.
+		small := reads.Swap(0)
+
+		n.pacer.SetMembers(s, 150)
+		time.Sleep(12 * pollInterval) // The time is fake.
+		if large := reads.Load(); large == 0 || large > small/2 {
+			s.t.Errorf("one of 150 members has read %d times, want some, and at most half of %d", large, small)
+		}
+	})
+}
+
+func TestViewRecoversFromTheOutageOfALargeCluster(t *testing.T) {
+	runSite(t, func(s site) {
+		nodes, _ := s.joinFleet(1)
+		nodes[0].pacer.SetMembers(s, 150)
+		reads := s.countReads()
+		interrupt(nodes, (*testbed.Link).Freeze, 2*time.Minute)
+
+		time.Sleep(7 * time.Second) // The next renewal has begun by then.
+		if isStale := nodes[0].View().Stale; isStale || reads.Load() > 10 {
+			s.t.Errorf("Stale = %t after %d reads, want false after at most 10", isStale, reads.Load())
 		}
 	})
 }

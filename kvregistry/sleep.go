@@ -21,7 +21,10 @@ func (l *loop) findDeadline(now time.Time) time.Time {
 		return now
 	}
 
-	deadline := natsio.Earliest(l.detector.FindDeadline(horizon), l.catchUp.findDeadline(horizon))
+	deadline := l.detector.FindDeadline(horizon)
+	if !l.postponesReads() {
+		deadline = l.catchUp.findDeadline(deadline)
+	}
 	if l.keeper.Own().IsRegistered() {
 		return natsio.Earliest(deadline, l.nextRenewal, l.nextHeartbeat)
 	}

@@ -3,12 +3,15 @@ package cases_test
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/jobs"
 )
@@ -58,6 +61,26 @@ func TestIdleClusterWritesOnlyHeartbeats(t *testing.T) {
 			if writes := last - before[stream]; writes > limit {
 				s.Errorf("%s has %d writes in %v, want at most %d", stream, writes, period, limit)
 			}
+		}
+	})
+}
+
+func TestNodeOfALargeClusterChecksNATSLessOften(t *testing.T) {
+	const period = 2 * time.Minute
+	runSite(t, func(s site) {
+		n := s.newNode("n")
+		s.check(n.Join(s.ctx))
+		var checks atomic.Int32
+		_, err := s.server.Conn().Subscribe("catga.test.work.>", func(*nats.Msg) { checks.Add(1) })
+		s.check(err)
+
+		time.Sleep(period) // The time is fake.
+		small := checks.Swap(0)
+		natsio.PacerOf(n.Conn()).SetMembers(t, 150)
+		time.Sleep(period) // The time is fake.
+		s.Logf("%d checks alone, and %d among 150", small, checks.Load())
+		if large := checks.Load(); large == 0 || large > small/2 {
+			s.Errorf("one of 150 nodes has made %d checks, want some, and at most half of %d", large, small)
 		}
 	})
 }
