@@ -37,7 +37,8 @@ func consumerLimitFindings(e *evidence) []Finding {
 		}
 
 		detail := fmt.Sprintf("Departed nodes hold %d of them. At the limit, those nodes yield to new ones and miss broadcasts. "+
-			"If none can yield, Join fails. Raise max_consumers, or retire nodes.", e.countDepartedConsumers(stream))
+			"If none can yield, Join fails. Raise max_consumers, or retire nodes. Nodes with MailNone need none.",
+			e.countDepartedConsumers(stream))
 		if configured == 0 {
 			detail += " This assumes that the servers have the stock default_max_consumers."
 		}

@@ -16,7 +16,7 @@ type ignoredTTLs struct{ members, stores []string }
 
 // readIgnoredTTLs sends no request unless such a member is running. A store that does not answer keeps its last result.
 func (i *Inspector) readIgnoredTTLs(ctx context.Context, r capacity.Report) (found ignoredTTLs) {
-	found.members = nodelocal.Internals(i.node).(registrylink.LevelReader).MembersBelow(wire.LevelExpiryAndPauses)
+	found.members = i.listMembersBelow(wire.LevelExpiryAndPauses)
 	if len(found.members) == 0 {
 		return found
 	}
@@ -41,4 +41,8 @@ func (i *Inspector) readIgnoredTTLs(ctx context.Context, r capacity.Report) (fou
 		}
 	}
 	return found
+}
+
+func (i *Inspector) listMembersBelow(level wire.Level) []string {
+	return nodelocal.Internals(i.node).(registrylink.LevelReader).MembersBelow(level)
 }

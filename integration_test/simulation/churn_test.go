@@ -43,6 +43,7 @@ type pod struct {
 	id          string
 	zone        string
 	isAnonymous bool
+	lacksMail   bool
 	node        *cluster.Node
 	link        *testbed.Link
 
@@ -82,7 +83,7 @@ func (w *world) playChurn() {
 	c := &churn{world: w, server: server, running: map[int]*pod{}}
 	c.js, _ = jetstream.New(server.Conn()) // Only options can make it fail.
 
-	c.keeper = c.newPod(keeperID, 0)
+	c.keeper = c.newPod(keeperID, 0, false)
 	cluster.Handle(c.keeper.node, func(context.Context, *cluster.Msg[post]) error { return nil })
 	mustSucceed(c.keeper.node.Join(w.t.Context()))
 
@@ -131,7 +132,10 @@ func (c *churn) finish() {
 	c.limitConsumers(100)
 	for _, op := range c.world.Ops {
 		if op.Do == program.JoinPod && op.Name != program.Anonymous {
-			c.joinPod(op)
+			if p := c.running[op.Node]; p != nil && p.lacksMail { // Only a pod with mail can be told what it has missed.
+				c.perform(program.Op{Do: program.LeavePod, Node: op.Node})
+			}
+			c.joinPod(program.Op{Do: program.JoinPod, Node: op.Node})
 		}
 	}
 	sleep(minute)
@@ -144,13 +148,13 @@ func (c *churn) finish() {
 	c.stopPod(c.keeper, true)
 }
 
-func (c *churn) newPod(name string, number int) *pod {
+func (c *churn) newPod(name string, number int, lacksMail bool) *pod {
 	p := &pod{zone: program.ZoneOf(number), isAnonymous: name == "", link: c.server.NewLink(name), stopped: never.at}
 	p.link.SetLatency(func() time.Duration { return c.world.drawLatency(min(c.world.Latency, 5*millisecond)) })
 	nc, err := cluster.Dial(context.Background(), "", nats.InProcessServer(p.link))
 	mustSucceed(err)
 
-	p.node, err = cluster.New(nc, cluster.Config{
+	cfg := cluster.Config{
 		Cluster:  string(clusterName),
 		Node:     name,
 		Metadata: describeMember(number, ""),
@@ -162,7 +166,14 @@ func (c *churn) newPod(name string, number int) *pod {
 			logf("%s: is told of missed broadcasts", p.id)
 			p.notices = append(p.notices, now())
 		},
-	})
+	}
+	if lacksMail {
+		p.lacksMail = true
+		cfg.Mail = cluster.MailNone
+		cfg.OnMissedBroadcasts = nil
+	}
+
+	p.node, err = cluster.New(nc, cfg)
 	mustSucceed(err)
 	p.id = p.node.ID()
 	return p
@@ -177,7 +188,7 @@ func (c *churn) joinPod(op program.Op) {
 	if op.Name == program.Anonymous {
 		name = ""
 	}
-	p := c.newPod(name, op.Node)
+	p := c.newPod(name, op.Node, op.Name == program.NoMail)
 	cluster.Handle(p.node, func(_ context.Context, m *cluster.Msg[bulletin]) error {
 		c.world.mu.Lock()
 		defer c.world.mu.Unlock()

@@ -39,6 +39,11 @@ var churnRules = []rule{
 		"A broadcast fails if its selector matches no known node.",
 		(*checker).checkMistypedBulletins,
 	},
+	{
+		"broadcast-skips-node", "cluster.md#nodes-without-mail",
+		"A broadcast fails if it includes a node with MailNone, and that node handles the broadcasts that were waiting for it.",
+		(*checker).checkPodsWithoutMail,
+	},
 }
 
 func (p *pod) matches(b broadcast) bool { return b.Zone == "" || b.Zone == p.zone }
@@ -51,7 +56,7 @@ func (k *checker) checkNoticesOfPods() {
 		if !p.isAnonymous && !slices.Contains(p.ownersBefore, p.id) {
 			hasGap[p.id] = true
 		}
-		if !p.hasJoined {
+		if !p.hasJoined || p.lacksMail {
 			continue
 		}
 
@@ -154,7 +159,7 @@ func (k *checker) checkDelayedBulletins() {
 		isKnown := func(p *pod) bool {
 			return p.hasJoined && p.matches(b) && p.joinEnded <= b.at && b.at < p.stopped+30*second
 		}
-		if b.After == 0 || !slices.ContainsFunc(k.churn.pods, isKnown) {
+		if b.After == 0 || !slices.ContainsFunc(k.churn.pods, isKnown) || k.findPodWithoutMail(b) != nil {
 			continue
 		}
 
@@ -168,6 +173,47 @@ func (k *checker) checkMistypedBulletins() {
 	for number, b := range k.churn.bulletins {
 		if b.Zone == program.Nowhere && k.finds(b.err == nil) {
 			k.fail("bulletin %d is accepted at %v, although no node has ever been in its zone", number, b.at)
+		}
+	}
+}
+
+// findPodWithoutMail returns a pod that matches a broadcast and has last joined with MailNone, or nil.
+func (k *checker) findPodWithoutMail(b broadcast) *pod {
+	hasLaterLife := map[string]bool{}
+	for _, p := range slices.Backward(k.churn.pods) {
+		if !p.hasJoined || p.joinEnded > b.at || hasLaterLife[p.id] {
+			continue
+		}
+		if p.lacksMail && p.matches(b) {
+			return p
+		}
+		hasLaterLife[p.id] = true
+	}
+	return nil
+}
+
+func (k *checker) checkPodsWithoutMail() {
+	for number, b := range k.churn.bulletins {
+		if p := k.findPodWithoutMail(b); p != nil && b.at < p.stopped && k.finds(b.err == nil) {
+			k.fail("bulletin %d is accepted at %v, although it includes %s, which has MailNone", number, b.at, p.id)
+		}
+	}
+
+	latest := map[string]*pod{}
+	for _, p := range k.churn.pods {
+		before := latest[p.id]
+		latest[p.id] = p
+		hasChangedPolicy := p.lacksMail && p.hasJoined && before != nil && before.hasJoined && !before.lacksMail
+		if !hasChangedPolicy || !slices.Contains(p.ownersBefore, p.id) {
+			continue
+		}
+
+		for number, b := range k.churn.bulletins {
+			isRetained := p.started-b.at < churnRetention/2
+			wasWaiting := b.err == nil && b.After == 0 && p.matches(b) && before.stopped < b.at && b.at < p.started
+			if wasWaiting && isRetained && k.finds(!slices.Contains(p.received, number)) {
+				k.fail("%s has changed to MailNone at %v, and loses bulletin %d of %v", p.id, p.started, number, b.at)
+			}
 		}
 	}
 }

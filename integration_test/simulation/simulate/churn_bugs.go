@@ -29,6 +29,16 @@ var churnBugs = []bug{
 		new: "if $on { return false }",
 	},
 	{
+		name: "mail-none-ignored", feature: "churn", program: "broadcast-skips-node",
+		under: "routing", function: "target.checkMailboxes",
+		new: "if $on { return nil }",
+	},
+	{
+		name: "leftovers-ignored", feature: "churn", program: "broadcast-skips-node",
+		under: "routing/internal/queue", function: "Queue.findLeftovers",
+		new: "if $on { return found, nil }",
+	},
+	{
 		name: "delay-ignores-selector", feature: "churn", program: "delayed-broadcast-refused",
 		under: "routing", function: "Router.knowsRecipient",
 		new: "if $on { return true }",

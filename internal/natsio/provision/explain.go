@@ -57,7 +57,7 @@ func ExplainConsumer(err error) error {
 	case IsConsumerLimit(err):
 		return fmt.Errorf("the stream has as many consumers as NATS allows, and needs one per kind or per node: "+
 			"raise max_consumers of the account or default_max_consumers of the server, "+
-			"or delete one that `nats consumer report` shows (%w)", err)
+			"use MailNone for nodes that need no mail, or delete one that `nats consumer report` shows (%w)", err)
 	case natsio.Code(err) == codeServerResources, mayExceedAssets(err):
 		return fmt.Errorf("a NATS server is full, or has reached max_ha_assets: %s (%w)", describeAssets(), err)
 	}

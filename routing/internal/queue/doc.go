@@ -40,6 +40,7 @@
 //   - Which JetStream consumers exist? consumer.go. What if one is lost? repair.go. What if it refuses a pull? refusal.go.
 //   - When does an absent node lose its consumers? abandoned.go, and evict.go at the limit. Why is that safe? deletion.go.
 //   - How does a node learn that it has missed broadcasts? missed.go, and checkpoint.go across restarts.
+//   - What happens to the consumers of a node that no longer wants mail? nomail.go.
 //   - How are acknowledged messages purged? purge.go. When? purgetimer.go.
 //   - How do the messages of a dead node fail over? release.go for those in flight, transfer.go for its mailbox, and
 //     expire.go for kinds that no node handles. Package recovery decides when.

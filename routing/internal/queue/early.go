@@ -24,6 +24,9 @@ func (q *Queue) routeEarly(m *message) ackVerdict {
 	age := q.Clock.Since(m.DueSince())
 	switch {
 	case ok:
+		if to == msgstore.All {
+			q.OnLateBroadcast(m.Kind, m.Header)
+		}
 		return q.ackIfStored(m, q.Route(q.ctx, m.Entry, to), moveRetryDelay)
 	case m.DueSince().Before(delivery.AgeCutoff(q.Clock.Now(), q.PausedUntil(m.Kind))):
 		return q.moveToDeadLetters(q.ctx, m, m.Failures, errNoNode)
@@ -38,7 +41,7 @@ func (q *Queue) resolveRoute(m *message) (msgstore.Target, bool) {
 		return to, wire.CheckNode(node) == nil && (node == q.Node || !q.Gone(node))
 	}
 	if to == msgstore.All && m.Header.Get(msgstore.HeaderSelect) == "" {
-		return to, true
+		return to, q.Mail != None || q.HasMailRecipient(m.Kind)
 	}
 	id, ok := q.Choose(m.Kind, m.Header)
 	if to == msgstore.All {

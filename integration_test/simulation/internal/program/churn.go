@@ -8,7 +8,7 @@ import (
 // The operations of the churn, in which pods come and go under a limit on consumers. They run after the program, one at a
 // time and on a server of their own. Op.Node is the number of the pod, and a pause of Op.For follows each.
 const (
-	JoinPod        Verb = "join-pod"        // Op.Name is [Anonymous] for a pod without Config.Node.
+	JoinPod        Verb = "join-pod"        // Op.Name is [Anonymous] for a pod without Config.Node, or [NoMail].
 	InterruptJoin  Verb = "interrupt-join"  // The pod crashes just as it creates or updates its broadcast consumer.
 	LeavePod       Verb = "leave-pod"       // a graceful shutdown
 	KillPod        Verb = "kill-pod"        // a crash
@@ -20,6 +20,8 @@ const (
 const (
 	// Anonymous is the Op.Name of a pod that gets a new ID with each process.
 	Anonymous = "anonymous"
+	// NoMail is the Op.Name of a named pod whose process has cluster.MailNone.
+	NoMail = "no-mail"
 	// Nowhere is a zone that no node has.
 	Nowhere = "nowhere"
 
@@ -34,7 +36,7 @@ func (v Verb) IsChurn() bool {
 // HasChurn reports whether a program has a churn. Its members then set Config.OnMissedBroadcasts too.
 func (p Program) HasChurn() bool { return p.Does(JoinPod) }
 
-// addChurn appends a churn of three named pods and two anonymous ones.
+// addChurn appends a churn of three named pods and two anonymous ones. The last named one changes its mail policy.
 func (g *generator) addChurn() {
 	if !g.on[useChurn] {
 		return
@@ -63,6 +65,12 @@ func (g *generator) addChurn() {
 		op.For = pick(g, 0, 0, 0, 0, 5*Second, 5*Second, 70*Second, 130*Second)
 		isRunning[op.Node] = op.Do == JoinPod
 		ops = append(ops, op)
+	}
+
+	for i, op := range ops {
+		if op.Do == JoinPod && op.Node == namedPods && g.oneIn(2) {
+			ops[i].Name = NoMail
+		}
 	}
 	g.program.Ops = append(g.program.Ops, ops...)
 }
