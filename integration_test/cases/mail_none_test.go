@@ -46,11 +46,13 @@ func (r *mailRoom) must(err error) {
 
 func (r *mailRoom) join(id string, mail cluster.MailPolicy) *cluster.Node {
 	cfg := cluster.Config{Node: id, Mail: mail, Metadata: map[string]string{"id": id, "zone": "a"}, Log: r.logs.WarnLogger()}
-	return r.Join(cfg, func(n *cluster.Node) {
-		cluster.Handle(n, func(_ context.Context, m *cluster.Msg[circular]) error {
-			r.handled.Println(id, m.Body.Text)
-			return nil
-		})
+	return r.Join(cfg, r.register)
+}
+
+func (r *mailRoom) register(n *cluster.Node) {
+	cluster.Handle(n, func(_ context.Context, m *cluster.Msg[circular]) error {
+		r.handled.Println(n.ID(), m.Body.Text)
+		return nil
 	})
 }
 
@@ -160,7 +162,13 @@ func TestNodeKeepsItsMailboxBesideAnOldMember(t *testing.T) {
 		defer old.Close()
 		r.must(old.Join(t.Context()))
 
-		r.join("worker", cluster.MailNone)
+		cfg := cluster.Config{Cluster: r.sender.Cluster(), Node: "worker", Mail: cluster.MailNone, Log: r.logs.WarnLogger()}
+		worker, err := cluster.New(r.sender.Conn(), cfg)
+		r.must(err)
+		defer worker.Close()
+		r.register(worker)
+		r.must(worker.Join(t.Context()))
+
 		r.logs.Await(t, "keeps its mailbox despite MailNone")
 		r.wantConsumers(1)
 
