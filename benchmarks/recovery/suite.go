@@ -104,7 +104,7 @@ func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options)
 
 // runStalls counts a round that does not recover with the time after which it was given up.
 func (c scenario) runStalls(ctx context.Context, row bench.Result) (bench.Result, error) {
-	var seconds, calm, stalled, cores, clientCores, idle, onset, trickle []float64
+	var seconds, calm, stalled, cores, clientCores, idle, trickle []float64
 	recovered := 0
 	memory := 0
 	for len(seconds) < c.rounds {
@@ -120,7 +120,6 @@ func (c scenario) runStalls(ctx context.Context, row bench.Result) (bench.Result
 			cores = append(cores, r.calm.cores)
 			clientCores = append(clientCores, r.calm.clientCores)
 			idle = append(idle, r.entries.idle)
-			onset = append(onset, r.entries.onset)
 			trickle = append(trickle, r.entries.trickle)
 			memory = max(memory, r.calm.memory, r.stalled.memory)
 			if r.recovery < recoveryLimit {
@@ -135,8 +134,7 @@ func (c scenario) runStalls(ctx context.Context, row bench.Result) (bench.Result
 		recovered, len(seconds), seconds, median(cores), memory)
 	row.Note += fmt.Sprintf("; the clients use %.2f cores when calm", median(clientCores))
 	if c.name == caseTrickle {
-		row.Note += fmt.Sprintf("; %.0f Raft entries per second when idle, %.0f in the first %v of a trickle, and then %.0f",
-			median(idle), median(onset), sampleTime, median(trickle))
+		row.Note += fmt.Sprintf("; %.0f Raft entries per second when idle, %.0f in a trickle", median(idle), median(trickle))
 	}
 	if c.name != caseEtcd {
 		row.Note += fmt.Sprintf("; %.0f messages per second when calm, %.0f without a quorum", median(calm), median(stalled))

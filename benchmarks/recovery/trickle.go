@@ -15,29 +15,23 @@ import (
 const (
 	// settleTime lets the work queues become idle.
 	settleTime = 15 * time.Second
-	// sampleTime covers one heartbeat of every node.
-	sampleTime = 10 * time.Second
+	// sampleTime covers the slowest periodic write of an anonymous node, which renews the watches of its consumers.
+	sampleTime = 30 * time.Second
 )
 
 // raftRates counts the entries per second in all Raft groups.
 type raftRates struct {
 	idle    float64
-	onset   float64 // in the first period of a trickle, which wakes the queue
-	trickle float64 // in the second
+	trickle float64 // including the first message, which wakes the queue
 }
 
-// measureTrickle measures the idle cluster, and then queues one message a second for two periods.
+// measureTrickle measures the idle cluster, and then queues one message a second.
 func (f *fleet) measureTrickle(ctx context.Context) (idle usage, rates raftRates, err error) {
 	natsio.Sleep(ctx, settleTime)
 	rates.idle, err = f.measureEntries(ctx, func(ctx context.Context) (err error) {
 		idle, err = measureUsage(ctx, f, sampleTime)
 		return err
 	})
-	if err != nil {
-		return idle, rates, err
-	}
-
-	rates.onset, err = f.measureEntries(ctx, f.sendTrickle)
 	if err != nil {
 		return idle, rates, err
 	}
