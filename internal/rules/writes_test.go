@@ -29,6 +29,8 @@ var corePublishers = map[string]string{
 	"queue.consumer.shortenDeadlines":  "negative acks and a notice",
 	"queue.consumer.requestRelease":    "a notice",
 	"queue.puller.announceActivity":    "a notice",
+	"queue.puller.announceDelivery":    "a notice",
+	"queue.puller.endRound":            "a notice",
 	"queue.puller.claimMessages":       "a reply",
 	"queue.puller.repeatVerdicts":      "acks",
 	"queue.puller.handleHandover":      "a notice",

@@ -96,7 +96,7 @@ func (c *crowd) trickle(messages int) map[string]int {
 		for id := range c.await(1, 100*time.Millisecond) {
 			shares[id]++
 		}
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // The time is fake.
 	}
 	return shares
 }
@@ -133,9 +133,9 @@ func TestPullsOfATrickleDoNotGrowWithTheNodes(t *testing.T) {
 				t.Errorf("the shares are %v, want even ones", shares)
 			}
 
-			time.Sleep(2 * idleAfter)
+			time.Sleep(2 * idleAfter) // The time is fake.
 			c.pulls.Store(0)
-			time.Sleep(2 * idleAfter)
+			time.Sleep(2 * idleAfter) // The time is fake.
 			if pulls, watching := c.pulls.Load(), len(c.listPulling()); pulls > 0 || watching != size {
 				t.Errorf("after the trickle, there are %d pulls and %d watches, want 0 and %d", pulls, watching, size)
 			}
@@ -156,7 +156,7 @@ func TestBurstReachesTheRestingNodes(t *testing.T) {
 				c.trickle(tt.trickle)
 				for range tt.batches {
 					c.send(perNode * crowdSize / tt.batches)
-					time.Sleep(crowdLatency)
+					time.Sleep(crowdLatency) // The time is fake.
 				}
 
 				began := time.Now()
@@ -196,7 +196,7 @@ func TestLastWorkingNodeStopsResting(t *testing.T) {
 			}
 		}
 
-		time.Sleep(roundLength)
+		time.Sleep(roundLength) // The time is fake.
 		c.trickle(20)
 	})
 }
@@ -210,7 +210,7 @@ func TestAnyNodeCanMakeAllNodesPull(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		time.Sleep(2 * crowdLatency)
+		time.Sleep(2 * crowdLatency) // The time is fake.
 		if pulling := len(c.listPulling()); pulling != crowdSize {
 			t.Errorf("%d nodes pull, want %d", pulling, crowdSize)
 		}
