@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -15,20 +14,6 @@ type oldSendersError struct{ members []string }
 
 func (e *oldSendersError) Error() string {
 	return fmt.Sprintf("the members %v do not know MailNone", e.members)
-}
-
-// join makes the node a member. The mail policy is part of the node's first record, and the members are known only once
-// the registry runs, so a node that cannot do without mail starts over.
-func (n *Node) join(ctx context.Context, awaitsPort bool) error {
-	err := n.joinWith(ctx, n.cfg.Mail, awaitsPort)
-	old, ok := errors.AsType[*oldSendersError](err)
-	if !ok {
-		return err
-	}
-
-	n.cfg.Log.Warn("this node keeps its mailbox despite MailNone, because members run an earlier release of Catga; "+
-		"restart it after they are upgraded", "cluster", n.cfg.Cluster, "node", n.id, "members", old.members)
-	return n.joinWith(ctx, n.cfg.defaultMail(), awaitsPort)
 }
 
 // checkSenders returns an *oldSendersError if a joining node has MailNone beside members that do not know that policy.
