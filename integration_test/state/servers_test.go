@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
@@ -148,6 +150,32 @@ func TestWatchersNoticeLostWrites(t *testing.T) {
 
 	proxy.Accept()
 	awaitCaches(t, caches, want)
+}
+
+// A server checks its own limit before each message of a batch, so it can stop in the middle.
+func TestSplitTransactionIsNeitherAcceptedNorRefused(t *testing.T) {
+	nc := natstest.Dial(t, natstest.Start(t, natstest.ConfigText("jetstream {max_file_store: 8MB}")).URL())
+	s, err := open[string](t, nc, cluster.Config{MaxBytes: 2 << 20})
+	noError(t, err)
+
+	js, _ := streamOf(t, nc)
+	natstest.CreateStream(t, js, jetstream.StreamConfig{Name: "logs"})
+	for range 81 { // This leaves about 90 KiB.
+		_, err := js.Publish(t.Context(), "logs", make([]byte, 100<<10))
+		noError(t, err)
+	}
+
+	commitErr := setAll(t, s, series("k", 10, strings.Repeat("x", 20<<10)))
+	stored, err := s.All(t.Context())
+	noError(t, err)
+
+	if len(stored) == 0 || len(stored) == 10 {
+		t.Fatalf("NATS has stored %d of 10 values (%v), want a part: revise the known limit", len(stored), commitErr)
+	}
+	if !errors.Is(commitErr, cluster.ErrUnknown) || errors.Is(commitErr, cluster.ErrFull) {
+		t.Errorf("UpdateMany() = %v, want only ErrUnknown", commitErr)
+	}
+	contains(t, commitErr, "only a part")
 }
 
 func TestFortyNodesCommitToOneServer(t *testing.T) {
