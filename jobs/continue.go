@@ -37,6 +37,25 @@ const inputShare = 4
 // m must be of the job's kind, and can have a quarter of the size of a NATS message. Otherwise the job fails without a
 // retry. If the present input has a JSON field that m's type lacks, such as one that a newer version of the program has
 // added, that field is lost. The node then logs a warning, once per kind and field.
+//
+// This job collects items until it has 100 or a minute has passed:
+//
+//	jobs.Handle(node, func(ctx context.Context, m *cluster.Msg[Basket]) (int, error) {
+//		b := m.Body
+//		if len(b.Items) == 0 {
+//			b.Deadline = time.Now().Add(time.Minute)
+//		}
+//		var item Item
+//		_, err := jobs.AwaitAny(ctx, "next", time.Until(b.Deadline), jobs.OnPush("item", &item))
+//		if err == nil {
+//			if b.Items = append(b.Items, item); len(b.Items) < 100 {
+//				return 0, jobs.Continue(ctx, b)
+//			}
+//		} else if !errors.Is(err, jobs.ErrTimeout) {
+//			return 0, err
+//		}
+//		return len(b.Items), jobs.Do(ctx, "order", func(ctx context.Context) error { return orderAll(ctx, b.Items) })
+//	})
 func Continue(ctx context.Context, m cluster.Message) error {
 	return runWait(ctx, jobrecord.TypeContinue, "", func(_ context.Context, r *run, _ string) error {
 		body, err := r.encodeInput(m)

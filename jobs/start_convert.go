@@ -15,6 +15,9 @@ import (
 // form: a plain job where it needs the pointer of a series, or the reverse. It converts the ID with one conditional write,
 // and only after all work under the ID has stopped. A run that is still on its way then loses the race for its pointer, and
 // treats the plain job as its predecessor.
+//
+// A coalesced start waits for a plain job with its ID. The next run and its latest body belong in the pointer, which
+// cannot share a key with the record of an unfinished job.
 
 // meetPlainJob is the part of mergeStart for an ID that has a plain job. It returns nil if that job covers the start, and
 // jobstore.ErrConflict if the ID has to be read again.

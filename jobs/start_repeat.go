@@ -12,6 +12,11 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 )
 
+// A process can crash after Start has stored the record, and before it has sent the message. A repeated Start of a job
+// that has not run therefore searches the queue, and sends the message if it is missing. In a long backlog, the search
+// gives up. The reconciler can then send the message if the record has the input. Otherwise Start sends a second one. The
+// job still runs once, because the record lets only one of the two messages start the handler.
+
 // transitTime is how long a message that no search finds may take to appear in a queue or in the record of its job. It
 // exceeds markRunningDelay.
 const transitTime = 500 * time.Millisecond

@@ -23,6 +23,9 @@ import (
 //
 // Checkpoints are never replaced, so each step has a log of entries that are numbered from 1. An entry is a storedError,
 // or null to forget the entries before it.
+//
+// A failed step is stored only if the handler continues. Storing every failure would make retries useless, and storing
+// none would repeat a step after its fallback has run.
 
 // maxStuckAttempts is how many attempts fail with an error that comes from no step before the kept failures are suspected.
 // It is the default number of retries, so with that or a lower one, only the last attempt executes those steps again.

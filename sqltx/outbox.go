@@ -54,6 +54,15 @@ func (db *DB) Send(ctx context.Context, tx *sql.Tx, to cluster.Target, m cluster
 //
 // With sqlc, pass the transaction that you gave to WithTx, or a DBTX that holds it. Any other value is an error. That
 // includes a pool, a connection and a *gorm.DB outside a transaction, which would send m even after a rollback.
+//
+// With pgx and sqlc:
+//
+//	err := pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+//		if err := queries.WithTx(tx).MarkPaid(ctx, 17); err != nil { // sqlc, or tx.Exec
+//			return err
+//		}
+//		return db.SendTx(ctx, tx, cluster.Key("order-17"), OrderPaid{ID: 17})
+//	})
 func (db *DB) SendTx(ctx context.Context, tx any, to cluster.Target, m cluster.Message, opts ...cluster.SendOption) error {
 	adapted, err := adaptTransaction(tx)
 	if err != nil {

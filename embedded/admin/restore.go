@@ -66,6 +66,9 @@ func CheckBackup(ctx context.Context, dir string) (BackupInfo, error) {
 // Streams keep their number of replicas, or get as many as there are servers if that is fewer. In a cluster, the streams of a
 // standalone server get three, unless NATS refuses that.
 //
+// If one stream of your only backup is damaged, you can still restore the rest. In a copy of the backup, delete the
+// stream's folder and its entry in "manifest.json".
+//
 // Restore never overwrites a stream, and fails if one already exists. After another error it keeps the streams that are
 // complete, and the next call continues with the rest, provided that the former have not changed.
 //

@@ -10,6 +10,8 @@ import (
 //
 // A loop calls [Ticker.WakeBy] or [Ticker.Wake] before it waits, and [Ticker.Accept] after each receive from C. A Ticker is
 // not safe for concurrent use.
+//
+// A pulse that all timers share would also save wake-ups, but it tripled the time of a failover.
 type Ticker struct {
 	C <-chan time.Time
 

@@ -21,7 +21,8 @@ import (
 )
 
 // A data directory contains catga.lock and catga.pid (see lock.go), the marker file, and the store of nats-server. That of
-// a clustered server also has its identity and the names of its peers (see identity.go).
+// a clustered server also has its identity and the names of its peers (see identity.go), and its election timeout
+// (see failover.go). Package filestore adds catga.refilling and catga.configs.
 const (
 	markerFile = "catga.json"
 	stagingDir = "catga.grow" // the data directory of the store that will replace a standalone one

@@ -8,6 +8,11 @@ import (
 	"github.com/catga/catga-go/embedded/internal/natsimpl/filestore"
 )
 
+// An embedded server reads the files of nats-server before it starts. Recovery truncates a block at its first bad
+// checksum, so the public API shows damage only after it has destroyed more. After a crash, the files cannot tell a
+// missing block from deleted messages. The server therefore first joins its peers without JetStream, so that it can
+// neither vote nor lead, and asks the leaders whether they still have those messages.
+
 // ElectionTimeout is how long a scout waits for leaders before it continues without their word.
 const ElectionTimeout = 12 * time.Second
 

@@ -7,6 +7,15 @@
 //
 // A revision that is gone never returns legitimately, so a census stays true however old it is, and listing too much is
 // always safe. It is stored in the bucket that it describes, so a restore or a power failure takes both back together.
+//
+// The census only hides records. A message or a timer overrules it, and the reconciler shelves a record reversibly instead
+// of deleting it, so a wrong census costs no job. Rollups would add a sync to every write, and keeping final records for
+// 30 days would multiply the keys by thirty.
+//
+// The entry consists of the byte 1 and unsigned varints: the last sequence that it covers, and then the listed ranges in
+// ascending order. A range is twice its distance from the end of the previous one. If it has several revisions, that
+// number is increased by 1, and followed by the distance from its first revision to its last. Ignore a census that covers
+// its own revision.
 package census
 
 import (

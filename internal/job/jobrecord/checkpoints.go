@@ -6,6 +6,27 @@ import (
 )
 
 // Checkpoints is what the runs of a job have stored.
+//
+// In the stored form, "steps" maps names to results. A name that is not valid UTF-8, or that looks like one of the keys
+// below, is quoted as a Go string. The note "void" marks a step without a result, whose stored value is "true".
+//
+//   - "catga:sleep <name>": A finished sleep.
+//   - "catga:job <hash>": The outcome of an awaited job. Outcomes that are collected again after a retry have the suffix
+//     " 2", " 3" and so on.
+//   - "catga:job awaited <hash>": Which job with that ID is awaited. If another job replaces it, its outcome is kept
+//     under this name, in the key <hash>-r<name>-0.
+//   - "catga:failure <n> <name>": A failure that the handler has dealt with. "null" discards those with a lower "n".
+//   - "catga:any <name>", "catga:skipped <n> <queue>": The "case" that won a wait, with the count "received" and the
+//     "value" of a queue; a value that could not be decoded.
+//   - "catga:gave up <name>": The last failure of a TryStep.
+//   - "catga:undo <name>", "catga:undone <name>": An undo was reached, and has run or was skipped.
+//
+// Once a record has 32 steps or children and 8 KiB of them, cannot take another step, or would exceed 8 KiB after a wait,
+// further ones go to pages. A page has "steps", "finished" and "children", and "full" from 8 KiB on. Write only the last
+// page, conditionally.
+//
+// Releases up to 677deb73 also store the placeholder 1e999 in the record for a step on a page, or a copy of its result.
+// Ignore the placeholder. The pages of a final job lose their "steps", and stay as long as the record.
 type Checkpoints struct {
 	Steps    map[string]json.RawMessage `json:"steps,omitempty"`    // the results by key, until the job is final
 	Finished []Checkpoint               `json:"finished,omitempty"` // in order of completion

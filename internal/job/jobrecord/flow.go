@@ -8,6 +8,10 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 )
 
+// To push a value, write "id" (a hash), "value" and "at" to the first key that is not counted, and then increase "pushed".
+// If that key is taken, count it and try the next. A push with an ID first writes {"n": <number>} to its marker, and sets
+// "marked" in the value.
+
 // Flow is the part of a record for waits with several cases, queues of values, retried steps and undos. Like [Notes], it
 // is stored as an entry of the steps, which nodes of every release keep.
 type Flow struct {

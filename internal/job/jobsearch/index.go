@@ -27,6 +27,11 @@ import (
 //
 // In a stream of its own, the index would be cheaper to read. But it could then outlive a bucket that was deleted,
 // restored or cut short by a power failure, and would hide the jobs that reuse the sequences.
+//
+// A segment begins with the byte 1. Each entry has the difference to the previous sequence as a signed varint, the
+// distance to the revision that it replaces (or 0) and the number of tags as unsigned varints, and the tags. A tag is the
+// low 16 bits, big-endian, of the CRC-32 (IEEE) of "kind:<kind>", "state:<state>", "root:<generation of the first
+// ancestor>" or "label:<name>=<value>". Every job that the reconciler has to examine also has the tag of "waiting".
 const (
 	segmentSpan    = wire.JobIndexSpan
 	segmentVersion = 1

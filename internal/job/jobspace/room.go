@@ -16,6 +16,9 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
+// A full bucket removes finished jobs, and grows only for accepted ones. No fixed reserve covers every step and result,
+// and a large one would refuse new jobs while the bucket still has space.
+
 const (
 	// minFreed keeps a series of refused writes from making room one record at a time.
 	minFreed = 4 << 10

@@ -22,6 +22,10 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
+// Dial replaces the defaults of nats.go. It reconnects quickly and forever, and pings often enough to leave a failed
+// server before the lease of its node ends. It disables the reconnect buffer, from which a message could be sent after its
+// sender had received an error.
+
 const (
 	// defaultConnectTimeout bounds Connect if its context has no deadline. It leaves time for a server that starts together with
 	// the node.

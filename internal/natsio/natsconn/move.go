@@ -12,6 +12,9 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
+// A client checks another server before it moves there. Reconnecting blindly would make all clients hop while no server
+// has a quorum, which is when the servers can least afford to restore subscriptions.
+
 // scoutName is the name of a connection that tries another server, as that server lists it.
 const scoutName = "catga quorum check"
 

@@ -7,6 +7,11 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
+// Earlier releases require delete markers in the buckets of members and heartbeats, where a marker can also erase a value
+// that was stored an instant before. An erased heartbeat is replaced within 10 s, and no verdict relies on heartbeats
+// alone. Only the record of an offline node expires. If that node rejoins in the same instant, it finds its record deleted
+// and registers again.
+
 // HasRiskyMarkers reports whether a stream is a state store with delete markers. nats-server writes the marker of an
 // expired key without a condition, so it can erase the value that has just renewed the key.
 func HasRiskyMarkers(cluster wire.Cluster, c jetstream.StreamConfig) bool {

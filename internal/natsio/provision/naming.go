@@ -21,6 +21,8 @@ import (
 //
 // Classic names cannot tell letter case apart on a file system that ignores it, as that of macOS does by default.
 // ChooseNaming returns an error if the node or one of its kinds would collide with another one there.
+//
+// The probe for the file system is a temporary consumer of MAIL whose name starts with "probe+" and contains ":?".
 func ChooseNaming(
 	ctx context.Context, js jetstream.JetStream, o Options, c wire.Cluster, work *jetstream.StreamInfo, node string, kinds []string,
 ) (wire.Naming, error) {

@@ -12,6 +12,9 @@ import (
 //
 // This file has no clock and does no I/O.
 
+// The backoff belongs to the connection. A backoff per request would start over with each retry, and would outlast the
+// outage. Lease renewals keep their schedule, so the first one that succeeds ends the backoff of all other requests.
+
 const (
 	// maxPollBackoff is the longest delay between two polls for a request.
 	maxPollBackoff = 3 * time.Second

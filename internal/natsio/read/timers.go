@@ -16,6 +16,13 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
+// Readers ping for the timeouts of embedded servers. Any of them can restart with 500 ms, so a cached value proves
+// nothing. Always assuming 500 ms would be simpler, but an idle leader's heartbeats are further apart, and reads would
+// have to prompt them with synced writes.
+//
+// A reader trusts a leader for three quarters of a follower's timeout after their last contact. For an embedded follower
+// it assumes 500 ms, unless pings show that one process with a longer timeout has run since then.
+
 // timerCache holds what a connection has learned about the election timeouts of the servers. trust.go interprets it.
 type timerCache struct {
 	pinging flight.Limiter[struct{}]

@@ -15,6 +15,9 @@ import (
 	"time"
 )
 
+// A reconnect gives DNS very little time. nats.go dials while it holds the lock of the connection, so a slower lookup
+// continues in the background while Catga dials the last known addresses.
+
 const (
 	// maxAge is how long an address remains a fallback after DNS has returned it, or after its last successful use.
 	// The address of a pod that is gone is eventually given to another pod.

@@ -8,6 +8,11 @@ import (
 
 // This file has no clock and does no I/O.
 
+// Sends share a commit only where that cannot slow them. Writes wait for each other only while those in flight keep the
+// disk busy, and a batch must save more syncs than fit into a round trip. A message with an ID stays out, because one
+// duplicate fails a batch. So do events and topics, because their readers act on republished messages. nats-server 2.15.3
+// sends those only after the sync of a batch, but it has queued them before, and sends them even if the sync fails.
+
 // A server that syncs every write needs at least 0.2 ms per message, but only one sync per atomic batch. Any other
 // server needs 15 µs per message and 5 ms extra per atomic batch. Servers do not reveal their sync setting, so the
 // sender times its writes. It subtracts the time of a ping, which waits for the network but not for the disk.

@@ -17,6 +17,10 @@ import (
 // A segment may list messages that have finished since; the checkpoint decides. The ranges are contiguous, and a
 // successor reads the stream from the first gap on, so a missing segment costs time but loses nothing. This file has no
 // clock and does no I/O.
+//
+// A segment is the byte 1, the varints "after" and "through", and an entry for each unfinished message in that range: the
+// varint difference to the previous sequence (initially "after"), the signed varint difference to the previous time
+// (initially 0), and the lane's name preceded by its varint length.
 
 const (
 	maxSegmentSize = 2048 // messages that a segment lists at most, and that are read before the next one is written

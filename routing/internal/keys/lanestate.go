@@ -11,6 +11,15 @@ import (
 // The messages of a lane start in stream order, so a checkpoint needs one sequence per lane, however long the lane is:
 // that of its first waiting message. The messages that have started are listed as for keys. This file has no clock and
 // does no I/O.
+//
+// A table is a series of rows, each the first 8 bytes of the SHA-256 of a lane's name and an unsigned varint. It is base64
+// in JSON.
+//
+// In the checkpoint, "lanes.heads" is a table of each lane's first waiting message, as differences between ascending
+// sequences. "lanes.bucket" and the table "lanes.buckets" give the milliseconds after "lanes.at" at which the token
+// buckets of the kind and of its lanes are full; "truncated" means that some are omitted. "seen", "waiting" and "oldest"
+// describe the backlog, and "paused", "paused_messages" and "paused_until" its paused lanes. A dispatcher that applies
+// pauses sets "pauses" in its calls.
 
 const (
 	typicalHeadBytes = 10 // a hash and a short distance

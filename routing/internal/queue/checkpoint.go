@@ -22,6 +22,8 @@ const (
 
 // broadcastCheckpoint tells a node's next Join what the node may have missed. The times that NATS reports for a consumer
 // cannot do that: a restart of the server erases that of the last ack, and can misreport that of the creation.
+//
+// The checkpoint is in the consumer's metadata, so it is created atomically with the consumer, and survives a failed Join.
 type broadcastCheckpoint struct {
 	// gap identifies the creation of the consumer until Config.OnMissedBroadcasts has been called for it, and is 0 afterwards.
 	gap int64

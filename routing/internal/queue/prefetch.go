@@ -7,6 +7,10 @@ import (
 // With short handlers, a slot would spend most of its time waiting for a pull. In a backlog, a puller therefore prefetches:
 // it pulls more messages than it has slots for, and keeps the surplus in its run queue. speed.go decides how many, and
 // handover.go when they go to another node.
+//
+// Outside a backlog of short handlers, prefetching would leave messages behind a busy node, or hold up a limit.
+// Prefetching pauses after a redelivery, because each crash also counts against prefetched messages that never ran.
+// Surplus messages return to the end of their queue, because a negative ack would hide them from Queued.
 
 const (
 	// redeliveryPause is how long nothing is prefetched after a redelivery, which usually means a crash.

@@ -17,6 +17,8 @@ import (
 //
 // A retry is a delayed copy in LATER rather than a delayed nak, because a nak would hold up the purge and count toward a
 // ClusterLimit for the whole backoff. When the copy is due, forwardDue returns it to its destination.
+//
+// A nak also counts as a delivery, which is how crashes are counted, so a short outage would produce dead letters.
 func (q *Queue) scheduleRetry(m *message, failures int, delay time.Duration) {
 	storeErr := q.storeRetry(q.ctx, m, delay, failures)
 	verdict := q.ackIfStored(m, storeErr, delay)

@@ -6,6 +6,11 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
+// The public API cannot replace this filter. A snapshot of the metadata removes the role of the preferred leader only from
+// servers that read the snapshot, and route permissions cannot tell one candidate from another. The only synchronous hook
+// is the debug log, which gets a pointer to each vote. A timer in the leader cannot make up for a forgotten term, because
+// a paused leader counts an answer before it looks at its clock.
+
 // nats-server has no hook for elections, but it passes a pointer to each vote request and response to its logger, on the
 // goroutine that handles the message next. A version with other texts or fields leaves the messages unchanged, which
 // ProveFilter detects.

@@ -4,6 +4,11 @@
 // earlier releases would tolerate. Whenever a server dials a route, it therefore sends a greeting to the same address: a
 // second handshake, with its identity in a field that those releases ignore. The other server holds the route until the
 // greeting has arrived.
+//
+// The greeting is a CONNECT with the route's credentials and the name "greeting". Its field sig holds a JSON object with
+// process (the server ID in the handshake of the route), server, cluster, server_id and cluster_id. It can instead hold a
+// question, which the other server answers by accepting or refusing the connection: see probe.go, vacancy.go and
+// standin.go.
 package routegate
 
 import (
