@@ -143,8 +143,9 @@ func (f *filter) toDeadFilter(now time.Time) cluster.DeadFilter {
 func newDeadShow(t *target) *cobra.Command {
 	return &cobra.Command{
 		Use: "show GROUP|NUMBER", Short: "Show a dead letter's error, headers, body and stack trace",
-		Args:              cobra.ExactArgs(1),
-		Long:              "Shows the newest dead letter of a group, or the dead letter with the given sequence number.",
+		Args: cobra.ExactArgs(1),
+		Long: "Shows the newest dead letter of a group, or the dead letter with the given sequence number.\n" +
+			"In JSON, a body that is not UTF-8 is in body_base64.",
 		Example:           "  catga dead show e7a03d\n  catga dead show 1772618400001214",
 		ValidArgsFunction: t.completeArgs(false, groupCompletions),
 		RunE: func(c *cobra.Command, args []string) error {

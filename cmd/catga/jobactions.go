@@ -16,6 +16,11 @@ import (
 	"github.com/catga/catga-go/jobs"
 )
 
+const severalJobsHelp = `
+
+Nothing changes if one of the IDs is unknown. A job in the wrong state is reported and skipped, and the exit code is
+then 2. With -o json, the output has the form {"done": 1, "left": 0}.`
+
 // jobAction is a command that changes the jobs that its arguments name. It takes no filter, so it cannot affect more
 // jobs than it was given.
 type jobAction struct {
@@ -123,7 +128,7 @@ func newJobsRetry(t *target) *cobra.Command {
 	c := newJobAction(t, &cobra.Command{
 		Use: "retry ID...", Short: "Run failed or delayed jobs now",
 		Long: `Replays the dead letter of a failed job, or ends the delay or backoff of a waiting job. The job resumes after
-its stored steps. A job that its handler has rejected cannot be retried.`,
+its stored steps. A job that its handler has rejected cannot be retried.` + severalJobsHelp,
 		Example: "  catga jobs retry export-17\n  catga jobs retry movie-3 --children",
 	}, &jobAction{done: "queued to run now", apply: retry}, jobs.Failed, jobs.Waiting)
 	c.Flags().BoolVar(&children, "children", false, "first retry the failed jobs that they have started")
@@ -140,7 +145,7 @@ func newJobsCancel(t *target) *cobra.Command {
 	}
 	c := newJobAction(t, &cobra.Command{
 		Use: "cancel ID...", Short: "Cancel waiting or running jobs",
-		Long:    "Prevents a waiting job from running, interrupts a running job, and unblocks the job's key. This cannot be undone.",
+		Long:    "Prevents a waiting job from running, interrupts a running job, and unblocks the job's key. This cannot be undone." + severalJobsHelp,
 		Example: "  catga jobs cancel export-17\n  catga jobs cancel newsletter-12 --children --yes",
 	}, &jobAction{done: "canceled", question: "Cancel jobs", apply: cancel, check: warnIfUndoing}, jobs.Running, jobs.Waiting)
 	c.Flags().BoolVar(&children, "children", false, "also cancel the jobs that they have started")
@@ -150,7 +155,7 @@ func newJobsCancel(t *target) *cobra.Command {
 func newJobsDelete(t *target) *cobra.Command {
 	return newJobAction(t, &cobra.Command{
 		Use: "delete ID...", Short: "Delete finished jobs permanently",
-		Long:    "Deletes jobs that are done, failed or canceled, with their results, steps and dead letters.",
+		Long:    "Deletes jobs that are done, failed or canceled, with their results, steps and dead letters." + severalJobsHelp,
 		Example: "  catga jobs delete export-17 --yes",
 	}, &jobAction{done: "deleted", question: "Delete jobs permanently", apply: jobs.Delete}, jobs.Failed, jobs.Canceled, jobs.Done)
 }

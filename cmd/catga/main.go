@@ -108,6 +108,16 @@ These flags and variables also work as they do for the nats command:
   --tlsfirst                --inbox-prefix                --socks-proxy ($NATS_SOCKS_PROXY)
   --no-context              --timeout ($NATS_TIMEOUT)
 
+--timeout applies to each step of connecting (default 5s) and, if it is set, to "catga call". Contexts are read from
+$XDG_CONFIG_HOME/nats or ~/.config/nats. --context and $NATS_URL must not name different servers. A login from a flag
+or variable replaces that of the context. With $CATGA_PEERS, the only cluster on the server takes precedence over
+$CATGA_CLUSTER.
+
+Durations also accept d and w, except for "catga serve", and follow the clock of the NATS server. An empty target or
+connection flag is an error, and so is an empty filter of a command that changes something, so that an unset shell
+variable cannot widen its effect. An empty environment variable counts as unset, and quotes and whitespace around its
+value are removed, except from logins and secrets.
+
 Exit codes: 0 success; 1 status or doctor found a problem; 2 invalid usage, or the operation failed; 3 NATS is
 unreachable or has no quorum, or the cluster does not exist.`,
 		Example: `  catga status                       # check the health of the cluster

@@ -82,7 +82,10 @@ func newCall(t *target) *cobra.Command {
 	c := &cobra.Command{
 		Use: "call KIND [JSON|-]", Short: "Call a handler (RPC) and print its reply", Args: cobra.RangeArgs(1, 2),
 		Long: `Sends a request and prints the handler's reply. By default, any one node that handles the kind replies.
-The message is the JSON argument, standard input if the argument is -, or {} if there is no argument.`,
+The message is the JSON argument, standard input if the argument is -, or {} if there is no argument.
+
+Input must be UTF-8, or UTF-16 with a byte order mark. A reply is written to a file or pipe unchanged. With --all, one
+that is not UTF-8 appears in JSON as {"base64": "..."}.`,
 		Example: `  catga call price.get '{"SKU":"a"}'
   catga call price.get --node prices-1 - <request.json
   catga call cache.size --all`,
@@ -158,7 +161,7 @@ func newSend(t *target) *cobra.Command {
 	c := &cobra.Command{
 		Use: "send KIND [JSON|-]", Short: "Send a durable message", Args: cobra.RangeArgs(1, 2),
 		Long: `Sends a durable message and returns once NATS has stored it. By default, it goes to the work queue of its kind.
-If the handler fails permanently, the message becomes a dead letter; see "catga dead".
+If the handler fails permanently, the message becomes a dead letter; see "catga dead". A duplicate --id exits with 2.
 The message is the JSON argument, standard input if the argument is -, or {} if there is no argument.`,
 		Example: `  catga send invoice.render '{"Order":17}'
   catga send invoice.render '{"Order":17}' --after 5m --id order-17

@@ -46,7 +46,12 @@ func newPresence(t *target) *cobra.Command {
 		Long: `Without NAME, lists the directories. With NAME, lists the entries whose keys start with PREFIX. A member that does
 not respond is named on standard error, and its entries are missing.
 
---watch prints "joined" for each current entry, then "synced", and then each change until Ctrl-C.`,
+--watch prints "joined" for each current entry, then "synced", and then each change until Ctrl-C.
+
+A count that omits a member ends in +. If the command is still waiting for entries after 20 s or --timeout, it prints
+those that have arrived and exits with 2.
+
+In JSON, an entry has key, value, node, id and unready. --watch prints one object per line, and adds event and at.`,
 		Example: `  catga presence
   catga presence users
   catga presence rooms lobby. --watch --json`,

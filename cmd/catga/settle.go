@@ -31,7 +31,9 @@ func newSettle(t *target, verb string) *cobra.Command {
 	c := &cobra.Command{
 		Use: verb + " [GROUP|NUMBER...]", Short: short, Args: noEmptyArgs,
 		Long: short + `. Specify groups or sequence numbers, or select with the flags.
-If you do both, the flags narrow the groups and numbers.`,
+If you do both, the flags narrow the groups and numbers.
+
+Dead letters that arrive after the count are ignored. Nothing changes if an argument is unknown or ambiguous.`,
 		Example:           "  catga dead " + verb + " e7a03d\n  catga dead " + verb + " --kind email.send --since 1h --yes",
 		ValidArgsFunction: t.completeArgs(true, groupCompletions),
 		RunE: func(c *cobra.Command, args []string) error {
