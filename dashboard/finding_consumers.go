@@ -40,7 +40,8 @@ func consumerLimitFindings(e *evidence) []Finding {
 			"If none can yield, Join fails. Raise max_consumers, or retire nodes. Nodes with MailNone need none.",
 			e.countDepartedConsumers(stream))
 		if configured == 0 {
-			detail += " This assumes that the servers have the stock default_max_consumers."
+			detail += " This assumes that the servers have the stock default_max_consumers of nats-server 2.15. " +
+				"Version 2.14 has no such limit."
 		}
 		return []Finding{{
 			Level: "warn", Code: codeConsumerLimit, Subject: info.name, Detail: detail,

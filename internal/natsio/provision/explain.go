@@ -56,7 +56,7 @@ func ExplainConsumer(err error) error {
 	switch {
 	case IsConsumerLimit(err):
 		return fmt.Errorf("the stream has as many consumers as NATS allows, and needs one per kind or per node: "+
-			"raise max_consumers of the account or default_max_consumers of the server, "+
+			"raise max_consumers of the account or default_max_consumers of the server (since nats-server 2.15), "+
 			"use MailNone for nodes that need no mail, or delete one that `nats consumer report` shows (%w)", err)
 	case natsio.Code(err) == codeServerResources, mayExceedAssets(err):
 		return fmt.Errorf("a NATS server is full, or has reached max_ha_assets: %s (%w)", describeAssets(), err)
