@@ -188,7 +188,7 @@ func save(t *testing.T, c tls.Certificate, certFile, keyFile string) {
 	}
 }
 
-// Servers and clients read renewed certificates without a restart, as in docs/operations.md. One without a certificate stays
+// Servers and clients read renewed certificates without a restart, as Config.TLS describes. One without a certificate stays
 // out.
 func TestRenewedCertificates(t *testing.T) {
 	natstest.Scenario(t)

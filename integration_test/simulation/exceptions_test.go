@@ -149,7 +149,7 @@ var exceptions = []exception{
 	{
 		name: crashLimit, page: "messaging.md",
 		sentence: "A poison message that crashes its process 8 times becomes a dead letter, even with `Forever`. " +
-			"The messages that merely ran beside it do not. A lost connection can count as a crash.",
+			"So does a healthy message that 8 crashes interrupt. A lost connection can count as a crash.",
 	},
 	{
 		name: earlyRemoval, page: "jobs.md",

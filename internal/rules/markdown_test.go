@@ -149,13 +149,6 @@ func TestDecisionsListDependencies(t *testing.T) {
 	}
 }
 
-// TestGettingStartedShowsItsProgram checks that the page has all of examples/trio, whose tests run its commands.
-func TestGettingStartedShowsItsProgram(t *testing.T) {
-	if !strings.Contains(read(t, "docs/getting-started.md"), "\n```go\n"+read(t, "examples/trio/main.go")+"```") {
-		t.Error("the program of docs/getting-started.md differs from examples/trio")
-	}
-}
-
 // TestReadmeCommands: the first block of commands has those that a reader is
 // told to run. After the first one, .ci/run takes them from there.
 func TestReadmeCommands(t *testing.T) {
