@@ -48,6 +48,7 @@ hunt: ## search for new bugs for MINUTES (60)
 
 pin: ## make cmd/catga, otel and redis require the root module at HEAD, or at REVISION
 	@.ci/modules pin $(REVISION)
+	@bash .ci/sums
 
 tools: ## build golangci-lint, gofumpt and govulncheck into bin/
 	GOWORK=off go -C tools build -o ../bin/ tool
