@@ -54,7 +54,7 @@ func newCheckout(t *testing.T) checkout {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.shell(`git init -q; mkdir .ci; cp "$1/run" "$1/record" "$1/areas" .ci; echo "$2" >.ci/steps; echo "$3" >.ci/commands
+	c.shell(`git init -q; mkdir .ci; cp "$1/run" "$1/record" "$1/areas" "$1/part" .ci; echo "$2" >.ci/steps; echo "$3" >.ci/commands
 		echo /bin >.gitignore; mkdir -p state sqltx otel internal/wire integration_test/{state,sql}; echo 1 >main.go
 		echo 'require github.com/catga/catga-go v0.1.0' >otel/go.mod
 		git add .; git commit -qm begin`, source, steps, commands)
