@@ -53,12 +53,18 @@ func image(t *testing.T, program string) string {
 			t.Fatal(err)
 		}
 	}
-	build := "CGO_ENABLED=0 go build" + instruction(t, "RUN CGO_ENABLED=0 go build")
-	cmd := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(build, "/out/", root+"/usr/local/bin/"))
-	cmd.Dir = ".."
-	cmd.Env = append(os.Environ(), "GOWORK=", "PROGRAM="+cmp.Or(program, instruction(t, "ARG PROGRAM=")))
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", build, err, out)
+
+	// These are the instructions that write to /out, which becomes the root of the image.
+	dockerfile := strings.ReplaceAll(read(t, "Dockerfile"), "\\\n", "")
+	paths := strings.NewReplacer("/out/", root+"/", "/tmp/", t.TempDir()+"/")
+	for _, build := range regexp.MustCompile(`(?m)^RUN (.*/out/.*)$`).FindAllStringSubmatch(dockerfile, -1) {
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", paths.Replace(build[1]))
+		cmd.Dir = ".."
+		cmd.Env = append(os.Environ(), "GOWORK=", "CGO_ENABLED="+instruction(t, "ENV CGO_ENABLED="),
+			"PROGRAM="+cmp.Or(program, instruction(t, "ARG PROGRAM=")))
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s", build[1], err, out)
+		}
 	}
 	return root
 }
@@ -85,7 +91,11 @@ func runIn(t *testing.T, root string, s types.ServiceConfig, host string) *exec.
 	if err != nil || user == 0 || gid != uid {
 		t.Fatalf("the user is %s:%s", uid, gid)
 	}
-	cmd := exec.CommandContext(t.Context(), "/usr/local/bin/"+s.Command[0], s.Command[1:]...)
+	program := s.Command[0]
+	if !filepath.IsAbs(program) {
+		program = "/usr/local/bin/" + program
+	}
+	cmd := exec.CommandContext(t.Context(), program, s.Command[1:]...)
 	cmd.Dir = instruction(t, "WORKDIR /data") + "/data"
 	cmd.Env = []string{"PATH=" + instruction(t, "ENV PATH=")}
 	for name, value := range s.Environment {
@@ -165,6 +175,7 @@ func TestCompose(t *testing.T) {
 	nats, orders := run(t, shop.Services["nats"], host), run(t, shop.Services["orders"], host)
 	variables(t, nats.SysProcAttr.Chroot+nats.Path)
 	awaitStatus(t, http.StatusOK, "GET", host+":8080/health/ready", "")
+	expectHealth(t, orders.SysProcAttr.Chroot, replica{"orders", shop.Services["orders"]}, host, true)
 	placeOrder(t, host)
 	terminate(t, orders)
 	terminate(t, nats)
