@@ -1,7 +1,6 @@
 package redis_test
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -51,10 +50,10 @@ func within(t testing.TB, d time.Duration) context.Context {
 
 // redisServer is a Redis that keeps what it has acknowledged when it is killed.
 type redisServer struct {
-	addr string
-	args []string
-	cmd  *exec.Cmd
-	log  bytes.Buffer
+	addr    string
+	args    []string
+	process *natstest.Child
+	log     natstest.Transcript
 }
 
 func startRedis(t *testing.T, args ...string) *redisServer {
@@ -64,7 +63,6 @@ func startRedis(t *testing.T, args ...string) *redisServer {
 	host, port, _ := net.SplitHostPort(s.addr)
 	s.args = append([]string{"--bind", host, "--port", port, "--dir", t.TempDir(), "--save", "", "--appendonly", "yes", "--appendfsync", "always"}, args...)
 	t.Cleanup(func() {
-		s.kill()
 		if t.Failed() {
 			t.Logf("log of Redis:\n%s", s.log.String())
 		}
@@ -77,12 +75,13 @@ func (s *redisServer) url() string { return "redis://" + s.addr + "/0" }
 
 func (s *redisServer) start(t testing.TB) {
 	t.Helper()
-	s.cmd = exec.Command("redis-server", s.args...)
-	s.cmd.Stdout, s.cmd.Stderr = &s.log, &s.log
-	natstest.EndWithTest(s.cmd)
-	if err := s.cmd.Start(); err != nil {
-		t.Fatalf("%v: apt-get install redis-server", err)
+	cmd := exec.Command("redis-server", s.args...)
+	if cmd.Err != nil {
+		t.Fatalf("%v: apt-get install redis-server", cmd.Err)
 	}
+	cmd.Stderr = &s.log
+	s.process = natstest.SpawnFunc(t, cmd, func(line string) { s.log.Println(line) })
+
 	natstest.Eventually(t, "Redis listens", func() bool {
 		conn, err := net.Dial("tcp", s.addr)
 		if err == nil {
@@ -92,12 +91,7 @@ func (s *redisServer) start(t testing.TB) {
 	})
 }
 
-func (s *redisServer) kill() {
-	if s.cmd != nil && s.cmd.Process != nil {
-		_ = s.cmd.Process.Kill()
-		_ = s.cmd.Wait()
-	}
-}
+func (s *redisServer) kill() { s.process.Kill() }
 
 // client returns a client that is closed with the test.
 func (s *redisServer) client(t testing.TB) *goredis.Client {
@@ -113,9 +107,9 @@ type worker struct {
 	Servers      bool // it takes part in a cluster of NATS servers
 	Bridge       bool // it imports the stream "in" and exports it to "out"
 
-	cmd *exec.Cmd
-	log bytes.Buffer
-	now atomic.Pointer[report]
+	process *natstest.Child
+	log     bytes.Buffer
+	now     atomic.Pointer[report]
 }
 
 // report is what a worker prints after each change.
@@ -131,37 +125,18 @@ func (w *worker) start(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.now.Store(&report{})
-	w.cmd = natstest.Command(t.Context(), string(spec))
-	w.cmd.Stderr = &w.log
-	out, err := w.cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := w.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		for lines := bufio.NewScanner(out); lines.Scan(); {
-			var r report
-			if json.Unmarshal(lines.Bytes(), &r) == nil {
-				w.now.Store(&r)
-			}
-		}
-	}()
-	cmd := w.cmd
+	cmd := natstest.Command(t.Context(), string(spec))
+	cmd.Stderr = &w.log
+	process := natstest.SpawnJSON(t, cmd, func(r report) { w.now.Store(&r) })
+	w.process = process
+
 	t.Cleanup(func() {
-		<-ended
-		_ = cmd.Wait()
-		if t.Failed() && cmd == w.cmd {
+		process.Kill()
+		if t.Failed() && process == w.process {
 			t.Logf("log of %s:\n%s", w.ID, w.log.String())
 		}
 	})
 }
 
 // kill ends the process with SIGKILL.
-func (w *worker) kill() {
-	_ = w.cmd.Process.Kill()
-	_ = w.cmd.Wait()
-}
+func (w *worker) kill() { w.process.Kill() }

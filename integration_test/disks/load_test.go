@@ -132,7 +132,7 @@ func crashUnderLoad(t *testing.T, all []*machine, afterKill func(*machine)) {
 		}
 		t.Logf("round %d: %d servers, after %d writes", round+1, len(victims), writes.Load())
 		for _, m := range victims {
-			_ = m.cmd.Process.Kill()
+			m.process.Signal(os.Kill)
 		}
 		for _, m := range victims {
 			m.stop(os.Kill)

@@ -9,9 +9,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -109,17 +107,18 @@ func retry(t *testing.T, what string, try func(context.Context) error) {
 
 // machine runs one server in a process of its own.
 type machine struct {
-	t                        *testing.T
-	name, addr, dir, logFile string
-	env                      []string
-	cmd                      *exec.Cmd
+	t               *testing.T
+	name, addr, dir string
+	env             []string
+	process         *natstest.Child
+	log             *natstest.Transcript // of the latest process
 }
 
 func newMachines(t *testing.T, count int, env ...string) (all []*machine) {
 	t.Helper()
 	addrs := natstest.Addrs(t, 6)
 	for n := range count {
-		m := &machine{t: t, name: fmt.Sprint("m", n+1), addr: addrs[3+n], dir: t.TempDir(), logFile: filepath.Join(t.TempDir(), "log")}
+		m := &machine{t: t, name: fmt.Sprint("m", n+1), addr: addrs[3+n], dir: t.TempDir(), log: new(natstest.Transcript)}
 		m.env = append([]string{
 			"CATGA_NAME=" + m.name, "CATGA_DIR=" + m.dir, "CATGA_ADDR=" + m.addr, "CATGA_MAX_STORE=20GB",
 		}, env...)
@@ -147,12 +146,12 @@ func joinAddrs(all []*machine) string {
 
 func start(machines ...*machine) {
 	for _, m := range machines {
-		log := must(os.Create(m.logFile))
-		m.cmd = natstest.Command(context.Background())
-		m.cmd.Env = append(m.cmd.Env, m.env...)
-		m.cmd.Stdout, m.cmd.Stderr = log, log
-		must(0, m.cmd.Start())
-		must(0, log.Close())
+		log := new(natstest.Transcript)
+		cmd := natstest.Command(context.Background())
+		cmd.Env = append(cmd.Env, m.env...)
+		cmd.Stderr = log
+		m.log = log
+		m.process = natstest.SpawnFunc(m.t, cmd, func(line string) { log.Println(line) })
 	}
 	for _, m := range machines {
 		m.awaitLog(readyLine)
@@ -160,16 +159,15 @@ func start(machines ...*machine) {
 }
 
 func (m *machine) stop(how os.Signal) {
-	if m.cmd != nil {
-		_ = m.cmd.Process.Signal(how)
-		_ = m.cmd.Wait()
+	if m.process != nil {
+		m.process.Signal(how)
+		_ = m.process.Wait() // A failure is in the log.
 	}
 }
 
 // readLog returns the output of the latest process.
 func (m *machine) readLog() string {
-	log, _ := os.ReadFile(m.logFile)
-	return string(log)
+	return m.log.String()
 }
 
 func (m *machine) awaitLog(text string) {

@@ -28,17 +28,18 @@ func TestJoinAfterAJoinThatFailed(t *testing.T) {
 	t.Parallel()
 	url := memory(t)
 	watcher := join(t, url, "watcher", nil)
-	slow := newRelay(t, url, func(r *relay) { r.delay = 50 * time.Millisecond })
+	const delay = 50 * time.Millisecond
+	slow := natstest.NewProxyWith(t, natstest.ProxyConfig{Route: func() string { return url }, Delay: delay})
 	var cancelled atomic.Int32
 	var all sync.WaitGroup
 	for i := range 10 {
-		node := newNode(t, dial(t, slow.url), fmt.Sprint("n", i), nil)
+		node := newNode(t, dial(t, slow.URL()), fmt.Sprint("n", i), nil)
 		all.Go(func() {
 			first, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			all.Go(func() {
 				_ = watcher.Wait(first, func(v cluster.View) bool { _, ok := v.Member(node.ID()); return ok })
-				pass(time.Duration(i) * slow.delay)
+				pass(time.Duration(i) * delay)
 				cancel()
 			})
 			if node.Join(first) == nil {

@@ -268,13 +268,13 @@ func TestCrashBehindALoadBalancer(t *testing.T) {
 	servers := natstest.StartCluster(t, 3).Servers
 	a, b := join(t, servers[0].URL(), "a", nil), join(t, servers[1].URL(), "b", nil)
 	var connections atomic.Int32
-	balancer := newRelay(t, "", func(r *relay) {
-		r.route = func() string { // only the first connection goes to the third server
+	balancer := natstest.NewProxyWith(t, natstest.ProxyConfig{
+		Route: func() string { // only the first connection goes to the third server
 			if n := connections.Add(1); n > 1 {
 				return servers[n%2].URL()
 			}
 			return servers[2].URL()
-		}
+		},
 	})
 	crash := func(url string) time.Duration {
 		nc := dial(t, url, nats.IgnoreDiscoveredServers())
@@ -292,7 +292,7 @@ func TestCrashBehindALoadBalancer(t *testing.T) {
 		}
 		return time.Since(begin).Round(100 * time.Millisecond)
 	}
-	balanced, direct := crash(balancer.url), crash(servers[2].URL())
+	balanced, direct := crash(balancer.URL()), crash(servers[2].URL())
 	t.Logf("a crash is seen after %v behind a load balancer, after %v without one", balanced, direct)
 	if balanced > direct+5*time.Second {
 		natstest.Latef(t, "a crash is seen after %v behind a load balancer, after %v without one", balanced, direct)

@@ -148,7 +148,7 @@ func TestIDsAreFreeAfterAServerWasKilled(t *testing.T) {
 // The clock of one sender is an hour behind the clock of the NATS server, the clock
 // of another one is an hour ahead. Both send a message with a delay of three
 // seconds, and both are delivered after three seconds. (No clock is changed here: a
-// relay changes all times in what passes between the nodes and the server.)
+// proxy changes all times in what passes between the nodes and the server.)
 func TestDelaysGoByTheClockOfTheServer(t *testing.T) {
 	t.Parallel()
 	const delay, most = 3 * time.Second, 15 * time.Second
@@ -156,15 +156,16 @@ func TestDelaysGoByTheClockOfTheServer(t *testing.T) {
 	var ran runs
 	join(t, url, "receiver", ran.handle)
 	for id, off := range map[string]time.Duration{"behind": -time.Hour, "ahead": time.Hour} {
-		r := newRelay(t, url, func(r *relay) {
-			r.rewrite = func(toServer bool, data []byte) []byte {
+		proxy := natstest.NewProxyWith(t, natstest.ProxyConfig{
+			Route: func() string { return url },
+			Rewrite: func(toServer bool, data []byte) []byte {
 				if toServer {
 					return shift(data, off)
 				}
 				return shift(data, -off)
-			}
+			},
 		})
-		sender := join(t, r.url, id, nil)
+		sender := join(t, proxy.URL(), id, nil)
 		await(t, "the sender sees the receiver", func() bool { return sees(sender, "receiver") })
 		begin := time.Now()
 		must(t, sender.Send(t.Context(), cluster.Any(), job{ID: id}, cluster.After(delay)))

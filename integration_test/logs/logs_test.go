@@ -3,10 +3,8 @@
 package logs_test
 
 import (
-	"bufio"
 	"encoding/json"
 	"fmt"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -65,53 +63,58 @@ func (j *journal) take() (all, warnings []string) {
 }
 
 type process struct {
-	name   string
-	env    []string
-	cmd    *exec.Cmd
-	ready  chan struct{}
-	exited chan struct{}
+	name  string
+	env   []string
+	child *natstest.Child
+	ready chan struct{}
 }
 
 func (p *process) launch(t *testing.T, j *journal) {
 	t.Helper()
 	cmd := natstest.Command(t.Context())
 	cmd.Env = append(append(cmd.Env, "CATGA_NAME="+p.name), p.env...)
-	stdout, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	stderr, err := cmd.StderrPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	ready, exited := make(chan struct{}), make(chan struct{})
-	p.cmd, p.ready, p.exited = cmd, ready, exited
-	go func() {
-		if bufio.NewScanner(stdout).Scan() {
-			close(ready)
-		}
-	}()
-	go func() {
-		defer close(exited)
-		for lines := bufio.NewScanner(stderr); lines.Scan(); {
-			j.add(p.name, lines.Text())
-		}
-		_ = cmd.Wait() // A failure is in the log.
-	}()
-	t.Cleanup(func() { <-exited })
+	cmd.Stderr = &journalWriter{journal: j, name: p.name}
+
+	ready := make(chan struct{})
+	markReady := sync.OnceFunc(func() { close(ready) })
+	p.ready = ready
+	p.child = natstest.SpawnFunc(t, cmd, func(string) { markReady() })
 }
 
-func (p *process) await(t *testing.T, j *journal, event chan struct{}, what string) {
+// journalWriter adds the lines that one process logs to a journal.
+type journalWriter struct {
+	journal *journal
+	name    string
+	partial string
+}
+
+func (w *journalWriter) Write(data []byte) (int, error) {
+	lines := strings.Split(w.partial+string(data), "\n")
+	last := len(lines) - 1
+	for _, text := range lines[:last] {
+		w.journal.add(w.name, text)
+	}
+	w.partial = lines[last]
+	return len(data), nil
+}
+
+// signal fails the test if the process has already exited.
+func (p *process) signal(t *testing.T, signal syscall.Signal) {
+	t.Helper()
+	if p.child.Exited() {
+		t.Fatalf("%s has exited before the signal %q", p.name, signal)
+	}
+	p.child.Signal(signal)
+}
+
+func (p *process) await(t *testing.T, j *journal, event <-chan struct{}, what string) {
 	t.Helper()
 	timeout := time.NewTimer(2 * time.Minute)
 	defer timeout.Stop()
 	select {
 	case <-event:
-	case <-p.exited:
-		if event != p.exited {
+	case <-p.child.Done():
+		if event != p.child.Done() {
 			all, _ := j.take()
 			t.Fatalf("%s has exited:\n%s", p.name, strings.Join(all, "\n"))
 		}
@@ -123,10 +126,8 @@ func (p *process) await(t *testing.T, j *journal, event chan struct{}, what stri
 
 func (p *process) stop(t *testing.T, j *journal, signal syscall.Signal) {
 	t.Helper()
-	if err := p.cmd.Process.Signal(signal); err != nil {
-		t.Fatal(err)
-	}
-	p.await(t, j, p.exited, "exited")
+	p.signal(t, signal)
+	p.await(t, j, p.child.Done(), "exited")
 }
 
 func TestThreeCopies(t *testing.T) {

@@ -33,9 +33,9 @@ func TestLastingStarvationIsAFinding(t *testing.T) {
 	must(observer.Observe(t.Context()))
 
 	for range 4 {
-		must(p.cmd.Process.Signal(syscall.SIGSTOP))
+		p.signal(t, syscall.SIGSTOP)
 		time.Sleep(2 * time.Second) // This is too short for a verdict of the failure detector.
-		must(p.cmd.Process.Signal(syscall.SIGCONT))
+		p.signal(t, syscall.SIGCONT)
 		time.Sleep(time.Second) // The process runs between its pauses.
 	}
 	natstest.Eventually(t, "the finding", func() bool {

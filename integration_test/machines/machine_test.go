@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -84,10 +83,7 @@ func machineMain(spec string) int {
 // machine is a server process, which is killed and started again.
 type machine struct {
 	machineSpec
-	cmd   *exec.Cmd
-	in    io.Writer
-	lines chan string
-	done  chan struct{}
+	process *natstest.Child
 }
 
 // newMachines makes n machines with addresses of their own, which are not
@@ -116,62 +112,26 @@ func (m *machine) launch(t *testing.T) {
 	}
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), machineEnv+"="+string(spec))
-	cmd.Stderr = os.Stderr
-	if m.in, err = cmd.StdinPipe(); err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	lines, done := make(chan string, 16), make(chan struct{})
-	m.cmd, m.lines, m.done = cmd, lines, done
-	go func() {
-		defer close(done)
-		for s := bufio.NewScanner(out); s.Scan(); {
-			lines <- s.Text()
-		}
-		close(lines)
-		_ = cmd.Wait()
-	}()
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		<-done
-	})
+	m.process = natstest.Spawn(t, cmd)
 }
 
 // hear waits for what the server says next.
 func (m *machine) hear(t *testing.T, want string) {
 	t.Helper()
-	timeout := time.NewTimer(limit)
-	defer timeout.Stop()
-	select {
-	case line := <-m.lines:
-		if line != want {
-			t.Fatalf("server %s says %q instead of %q", m.Name, line, want)
-		}
-	case <-timeout.C:
-		t.Fatalf("server %s does not say %q", m.Name, want)
+	if line := m.process.NextWithin(limit); line != want {
+		t.Fatalf("server %s says %q instead of %q", m.Name, line, want)
 	}
 }
 
 // tell sends an order and waits for the answer.
 func (m *machine) tell(t *testing.T, order, answer string) {
 	t.Helper()
-	if _, err := io.WriteString(m.in, order+"\n"); err != nil {
-		t.Fatal(err)
-	}
+	m.process.Send(order)
 	m.hear(t, answer)
 }
 
 // kill is SIGKILL; it returns when the process is gone.
-func (m *machine) kill() {
-	_ = m.cmd.Process.Kill()
-	<-m.done
-}
+func (m *machine) kill() { m.process.Kill() }
 
 // startTogether starts machines side by side and waits until all are ready.
 func startTogether(t *testing.T, machines ...*machine) {

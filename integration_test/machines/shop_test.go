@@ -3,10 +3,8 @@
 package machines_test
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -120,8 +118,7 @@ type shop struct {
 
 type shopCopy struct {
 	shopSpec
-	cmd    *exec.Cmd
-	exited chan struct{}
+	process *natstest.Child
 }
 
 func newShop(t *testing.T) *shop {
@@ -155,31 +152,19 @@ func (s *shop) await(what string, isDone func() bool) {
 
 func (s *shop) launch(c *shopCopy) {
 	spec, _ := json.Marshal(c.shopSpec) // Strings always encode.
-	cmd, exited := exec.Command(os.Args[0]), make(chan struct{})
+	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), shopEnv+"="+string(spec), "GOGC=100", fmt.Sprint("GOMEMLIMIT=", memoryLimit/10*8))
-	cmd.Stderr = os.Stderr
-	natstest.EndWithTest(cmd)
-	out, err := cmd.StdoutPipe()
-	if err := errors.Join(err, cmd.Start()); err != nil {
-		s.t.Fatal(err)
-	}
-	c.cmd, c.exited = cmd, exited
-	go func() {
-		defer close(exited)
-		var watch sync.WaitGroup
-		watch.Go(func() { s.watchMemory(cmd.Process.Pid) })
-		for lines := bufio.NewScanner(out); lines.Scan(); {
-			s.mu.Lock()
-			s.printed[lines.Text()]++
-			s.mu.Unlock()
-		}
-		_ = cmd.Wait()
-		watch.Wait()
-	}()
-	s.t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		<-exited
+
+	var watch sync.WaitGroup
+	s.t.Cleanup(watch.Wait) // It runs after the cleanup that kills the process.
+	c.process = natstest.SpawnFunc(s.t, cmd, func(line string) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.printed[line]++
 	})
+
+	pid := c.process.PID()
+	watch.Go(func() { s.watchMemory(pid) })
 }
 
 // watchMemory samples the anonymous memory of a process, which a cgroup cannot reclaim, until it exits.
@@ -262,8 +247,8 @@ func (s *shop) observe() *cluster.Node {
 }
 
 func (c *shopCopy) stop(signal os.Signal) {
-	_ = c.cmd.Process.Signal(signal) // It may have exited.
-	<-c.exited
+	c.process.Signal(signal)
+	<-c.process.Done()
 }
 
 func (c *shopCopy) get(path string) error {

@@ -77,9 +77,8 @@ func timeBurst(t *testing.T, from *version, isThirdHung bool) time.Duration {
 	owner.run(t, "log-in", "ann")
 	reader.run(t, "present", "ann=owner")
 	if isThirdHung {
-		if err := natstest.Pause(third.cmd.Process); err != nil {
-			t.Fatal(err)
-		}
+		third.requireRunning(t)
+		third.child.Pause()
 	}
 
 	began := time.Now()

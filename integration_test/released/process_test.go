@@ -4,13 +4,13 @@ package released_test
 
 import (
 	"encoding/json"
-	"fmt"
-	"io"
 	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 // spec and event are those of the program.
@@ -32,10 +32,8 @@ type (
 type process struct {
 	id     string
 	api    api
-	cmd    *exec.Cmd
-	stdin  io.WriteCloser
+	child  *natstest.Child
 	events chan event // closed at its end
-	done   chan struct{}
 	log    []event
 }
 
@@ -46,46 +44,32 @@ func start(t *testing.T, bin string, s spec) *process {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &process{id: s.ID, api: s.API, cmd: exec.Command(bin, string(argument)), events: make(chan event, 10_000), done: make(chan struct{})}
-	p.cmd.Stderr = t.Output()
-	if p.stdin, err = p.cmd.StdinPipe(); err != nil {
-		t.Fatal(err)
-	}
-	out, err := p.cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := p.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	cmd := exec.Command(bin, string(argument))
+	cmd.Stderr = t.Output()
+
+	p := &process{id: s.ID, api: s.API, events: make(chan event, 10_000)}
+	p.child = natstest.SpawnJSON(t, cmd, func(e event) { p.events <- e })
 	go func() {
-		defer close(p.done)
-		for dec := json.NewDecoder(out); ; {
-			var e event
-			if dec.Decode(&e) != nil {
-				break
-			}
-			p.events <- e
-		}
+		<-p.child.Done()
 		close(p.events)
-		_ = p.cmd.Wait()
 	}()
-	t.Cleanup(p.kill)
 	return p
 }
 
-func (p *process) kill() {
-	_ = p.cmd.Process.Kill()
-	<-p.done
+func (p *process) kill() { p.child.Kill() }
+
+func (p *process) requireRunning(t *testing.T) {
+	t.Helper()
+	if p.child.Exited() {
+		t.Fatalf("%s has exited: %v", p.id, p.child.Wait())
+	}
 }
 
 // dumpStacks makes a process that hangs print its goroutines and exit.
 func (p *process) dumpStacks() {
-	if p.cmd.Process.Signal(syscall.SIGQUIT) != nil {
-		return
-	}
+	p.child.Signal(syscall.SIGQUIT)
 	select {
-	case <-p.done:
+	case <-p.child.Done():
 	case <-time.After(10 * time.Second): // A stopped process does not handle signals.
 	}
 }
@@ -93,11 +77,10 @@ func (p *process) dumpStacks() {
 // leave shuts the process down gracefully, and adds its last events to its log.
 func (p *process) leave(t *testing.T) {
 	t.Helper()
-	if err := p.stdin.Close(); err != nil {
-		t.Fatal(err)
-	}
+	p.requireRunning(t)
+	p.child.CloseInput()
 	select {
-	case <-p.done:
+	case <-p.child.Done():
 	case <-bounded(t).Done():
 		p.dumpStacks()
 		t.Fatalf("%s has not left within %v", p.id, limit)
@@ -105,17 +88,16 @@ func (p *process) leave(t *testing.T) {
 	for e := range p.events {
 		p.log = append(p.log, e)
 	}
-	if !p.cmd.ProcessState.Success() {
-		t.Fatalf("%s: %v", p.id, p.cmd.ProcessState)
+	if err := p.child.Wait(); err != nil {
+		t.Fatalf("%s: %v", p.id, err)
 	}
 }
 
 // do tells the process to do something. Await its "did".
 func (p *process) do(t *testing.T, what ...string) {
 	t.Helper()
-	if _, err := fmt.Fprintln(p.stdin, strings.Join(what, " ")); err != nil {
-		t.Fatal(err)
-	}
+	p.requireRunning(t)
+	p.child.Send(strings.Join(what, " "))
 }
 
 // run tells the process to do something, and waits until it has.

@@ -37,13 +37,8 @@ func startStepsOf(t *testing.T, program, url string, starts ...string) (kill fun
 	t.Helper()
 	ledger := filepath.Join(t.TempDir(), "ledger")
 	cmd := exec.CommandContext(t.Context(), program, append([]string{"old", url, ledger}, starts...)...)
-	natstest.EndWithTest(cmd)
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	kill = sync.OnceFunc(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
-	t.Cleanup(kill)
-	return kill, func(text string) int {
+	cmd.Stderr = t.Output()
+	return natstest.Spawn(t, cmd).Kill, func(text string) int {
 		data, _ := os.ReadFile(ledger) // The program may not have created it yet.
 		return strings.Count(string(data), text)
 	}

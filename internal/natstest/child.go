@@ -111,11 +111,22 @@ func (c *Child) Next() string {
 	return c.Await("")
 }
 
+// NextWithin is like Next, but also fails the test if no line arrives within the limit.
+func (c *Child) NextWithin(limit time.Duration) string {
+	c.t.Helper()
+	return c.awaitWithin("", limit)
+}
+
 // Await waits for a line that begins with prefix, and returns the rest of it. Other lines stay in the queue. Await fails
 // the test if the child exits first. Only one goroutine may wait for lines at a time.
 func (c *Child) Await(prefix string) string {
 	c.t.Helper()
-	timeout := time.After(childTimeout)
+	return c.awaitWithin(prefix, childTimeout)
+}
+
+func (c *Child) awaitWithin(prefix string, limit time.Duration) string {
+	c.t.Helper()
+	timeout := time.After(limit)
 	for {
 		exited := c.Exited()
 		if rest, ok := c.takeLine(prefix); ok {
@@ -128,7 +139,7 @@ func (c *Child) Await(prefix string) string {
 		case <-c.arrived:
 		case <-c.done:
 		case <-timeout:
-			c.t.Fatalf("natstest: process %d did not print %q in %v; unread: %q", c.PID(), prefix, childTimeout, c.Unread())
+			c.t.Fatalf("natstest: process %d did not print %q in %v; unread: %q", c.PID(), prefix, limit, c.Unread())
 		}
 	}
 }
