@@ -44,3 +44,23 @@ func TestMendTheDemo(t *testing.T) {
 		t.Errorf("exit code %d", code)
 	}
 }
+
+func TestDemoWithoutBrowserServesItsAddress(t *testing.T) {
+	natstest.Scenario(t)
+	addr := natstest.Addrs(t, 1)[0]
+	demo := natstest.Spawn(t, natstest.Command(t.Context(), "demo", "--addr", addr, "--no-browser"))
+	demo.Await("The dashboard is at http://" + addr)
+
+	reply, err := http.Get("http://" + addr + "/api/v1/state")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer http.DefaultClient.CloseIdleConnections()
+	if err := reply.Body.Close(); err != nil || reply.StatusCode != http.StatusOK {
+		t.Errorf("GET state = %s, %v, want 200", reply.Status, err)
+	}
+
+	if err := demo.Wait(); err != nil {
+		t.Errorf("the demo exited with %v, want success: %q", err, demo.Unread())
+	}
+}
