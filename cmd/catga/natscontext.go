@@ -219,7 +219,7 @@ func findSelectedContext(dirs []string) (name string, in []string, err error) {
 // loadContext reads a context, given its name or the path of its file.
 func loadContext(name string, dirs []string) (s natsSettings, err error) {
 	var paths []string
-	if strings.HasSuffix(name, ".json") {
+	if strings.EqualFold(filepath.Ext(name), ".json") {
 		paths = append(paths, name)
 	}
 	for _, dir := range dirs {
@@ -238,6 +238,8 @@ func loadContext(name string, dirs []string) (s natsSettings, err error) {
 		return s, fmt.Errorf("read nats context %q: %s: %w", name, paths[i], err)
 	}
 	s.URL = setting.Clean(s.URL)
+	s.JWT = setting.Clean(s.JWT)
+	s.Seed = setting.Clean(s.Seed)
 	return s, nil
 }
 

@@ -60,6 +60,7 @@ func TestResolveSettings(t *testing.T) {
 		"variable from a file":  {both, []string{"NATS_CONTEXT=\"staging\"\r", `NATS_URL=""`}, nil, `^staging\|`},
 		"flag over variable":    {both, []string{"NATS_CONTEXT=staging"}, []string{"--context=ci"}, `^ci\|`},
 		"path":                  {both, nil, []string{"--context", staging}, `^staging\|`},
+		"path in upper case":    {both, nil, []string{"--context", writeFile(t, home, "QA.JSON", `{"url":"qa"}`)}, `^qa\|`},
 		"misspelled":            {both, []string{"NATS_CONTEXT=stagin"}, nil, `unknown nats context "stagin"`},
 		"invalid JSON":          {both, []string{"NATS_CONTEXT=typo"}, nil, `typo.json: invalid JSON at line 2, column 11: `},
 		"no URL":                {both, []string{"NATS_CONTEXT=nourl"}, nil, `has no url`},
@@ -190,6 +191,16 @@ func TestLogins(t *testing.T) {
 			startServer(t, &natsserver.Options{Nkeys: []*natsserver.NkeyUser{{Nkey: userKey}}}),
 			[]string{"NATS_NKEY", writeFile(t, dir, "user.nk", "\ufeff"+string(seed)+"\r\n")},
 			nil,
+		},
+		"spaces in a seed file": {
+			startServer(t, &natsserver.Options{Nkeys: []*natsserver.NkeyUser{{Nkey: userKey}}}),
+			[]string{"NATS_NKEY", writeFile(t, dir, "spaces.nk", " "+string(seed)+" \t\n")},
+			nil,
+		},
+		"spaces in credentials": {trusted, nil, []string{"--creds", writeFile(t, dir, "c.creds", strings.ReplaceAll(creds, "\r", " "))}},
+		"spaces in a context": {
+			trusted, nil,
+			[]string{"--context", writeFile(t, dir, "spaces.json", fmt.Sprintf(`{"user_jwt":"%s ","user_seed":"%s "}`, userJWT, seed))},
 		},
 		"NATS_USER": {
 			startServer(t, &natsserver.Options{Username: "ops", Password: "pw"}),

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
@@ -65,12 +66,21 @@ func readKeyFile(path string) ([]byte, nkeys.KeyPair, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	text = []byte(strings.ReplaceAll(string(text), "\r\n", "\n"))
+	text = trimLines(text)
 	pair, err := nkeys.ParseDecoratedUserNKey(text)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return text, pair, nil
+}
+
+// trimLines removes the white space around each line, which package nkeys would take for a part of the key.
+func trimLines(text []byte) (trimmed []byte) {
+	for line := range bytes.Lines(text) {
+		trimmed = append(trimmed, bytes.TrimSpace(line)...)
+		trimmed = append(trimmed, '\n')
+	}
+	return trimmed
 }
 
 func (s natsSettings) applyTLS(o *nats.Options) error {
