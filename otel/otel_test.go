@@ -3,11 +3,14 @@ package catgaotel_test
 import (
 	"context"
 	"errors"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
@@ -64,6 +67,10 @@ func TestTraceOverNodesAndRetries(t *testing.T) {
 	traces, errored := map[string]bool{}, 0
 	for _, s := range spans.GetSpans() {
 		want[s.Name]--
+		operation := attribute.String("messaging.operation.type", strings.Fields(s.Name)[0])
+		if !slices.Contains(s.Attributes, operation) {
+			t.Errorf("span %q has the attributes %v, want %v among them", s.Name, s.Attributes, operation)
+		}
 		traces[s.SpanContext.TraceID().String()] = true
 		if s.Status.Description == "not yet" {
 			errored++
