@@ -59,3 +59,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="CatgaNoNodes"}', value: 1}
           - {labels: '{alertname="CatgaNoNATS",instance="a"}', value: 1}
+  - name: each cluster has one alert, however many of its nodes report the finding
+    interval: 15s
+    input_series:
+      - *up
+      - {series: 'catga_findings{cluster="shop",namespace="prod",instance="a",code="stream_full",level="bad"}', values: 1x8}
+      - {series: 'catga_findings{cluster="shop",namespace="prod",instance="b",code="stream_full",level="bad"}', values: 1x8}
+      - {series: 'catga_findings{cluster="shop",namespace="test",instance="c",code="stream_full",level="bad"}', values: 1x8}
+      - {series: 'catga_findings{cluster="mail",namespace="prod",instance="d",code="stream_full",level="bad"}', values: 1x8}
+    promql_expr_test:
+      - eval_time: 30s
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="CatgaAtRisk",cluster="shop",namespace="prod",code="stream_full"}', value: 1}
+          - {labels: '{alertname="CatgaAtRisk",cluster="shop",namespace="test",code="stream_full"}', value: 1}
+          - {labels: '{alertname="CatgaAtRisk",cluster="mail",namespace="prod",code="stream_full"}', value: 1}
