@@ -59,6 +59,14 @@ test("presence", async t => {
     assert.deepEqual(page.problems, []);
   });
 
+  await t.test("values are readable, also on a phone", async () => {
+    const viewport = page.viewport();
+    await page.setViewport({ ...viewport, width: 390 });
+    await shows("<script>", ".entries .value");
+    await page.until(() => document.querySelector(".entries .value").offsetWidth > 100);
+    await page.setViewport(viewport);
+  });
+
   await t.test("without Bodies, only the counts are shown", async () => {
     const viewer = await open((await node("viewer-1", server, "127.0.0.1:0", "read")).url + "#/presence/users?prefix=user.1", { width: 1024 });
     await controls(viewer).shows("100,000 entries on 4 nodes");

@@ -1,7 +1,7 @@
 // The State page: the size of each state store. The page of one store searches its keys by prefix.
 import { html } from "./render.js";
 import { detail } from "./store.js";
-import { ago, command, empty, icon, messageBody, meter, num, pairs, pending, to, until } from "./parts.js";
+import { ago, command, empty, icon, messageBody, meter, num, pairs, pending, preview, to, until } from "./parts.js";
 import { field, find, pager, params, pick, search, searchForm, searchStatus } from "./search.js";
 import { size } from "./streams.js";
 
@@ -54,7 +54,7 @@ function entryRows(store, e) {
   const id = `${store} ${e.key}`, isOpen = view.opened === id;
   const row = html`<tr key=${`key ${e.key}`}>
     <td class="name"><button class="disclose" aria-expanded=${isOpen} onclick=${() => { view.opened = isOpen ? "" : id; }}>${icon("next")}<span>${e.key}</span></button></td>
-    <td class="value lesser">${e.value.slice(0, 300)}</td><td class="n lesser">${ago(e.changed)}</td>
+    <td class="value lesser">${preview(e.value)}</td><td class="n lesser">${ago(e.changed)}</td>
     <td class="n">${e.expires ? until(e.expires) : html`<span class="dim">never</span>`}</td></tr>`;
   if (!isOpen) return [row];
 
