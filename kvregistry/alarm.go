@@ -16,14 +16,18 @@ type alarm interface {
 
 // runAlarm replaces the polling of the lease with an alarm until the registry stops, if the system has one.
 func (l *ownLease) runAlarm() {
-	// The fake time of testing/synctest begins in the year 2000, and stands still while a goroutine reads a file.
-	if time.Now().Year() < 2020 {
+	start := time.Now()
+	a := openAlarm()
+	if a == nil {
 		return
 	}
 
-	if a := openAlarm(); a != nil {
-		l.followAlarm(a)
+	// The clock of testing/synctest does not advance during a system call, so waiting for the alarm would stop it forever.
+	if isFakeTime := time.Since(start) == 0; isFakeTime {
+		a.close()
+		return
 	}
+	l.followAlarm(a)
 }
 
 func (l *ownLease) followAlarm(a alarm) {
