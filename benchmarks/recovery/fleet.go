@@ -200,7 +200,7 @@ func (f *fleet) planProbes() (names map[string]bool, sends []func(context.Contex
 	queued := work{Probe: fmt.Sprint(f.probed, "-any")}
 	names[queued.Probe] = true
 	sends = append(sends, func(ctx context.Context) error { return f.observer.Send(ctx, cluster.Any(), queued) })
-	if f.mail == "none" {
+	if f.mail == cluster.MailNone {
 		return names, sends
 	}
 
