@@ -7,6 +7,11 @@ var ownerBugs = []bug{
 		new: "if $on && plan.isOwner(s.node.id, key) { return nil }",
 	},
 	{
+		name: "assignment-ignored", feature: "spreads", features: "only,send,any,nodes,spread,assign",
+		under: "cluster", function: "placement.isOwner",
+		new: "if $on { return p.owners.isOwner(node, key) }",
+	},
+	{
 		name: "set-restarts-tasks", feature: "spreads", features: "only,send,any,nodes,spread",
 		under: "cluster", function: "Tasks.findStopCause",
 		new: "if $on { return errTaskMoved }",

@@ -82,6 +82,7 @@ func ListProofs() []Proof {
 		{"all copies of a directory", "presence-stays-marked", "presence-mark-stays"},
 		{"each task runs on the owner of its key", "task-misplaced", "removed-task-runs"},
 		{"each task runs on the owner of its key", "task-stays-stopped", "task-not-adopted"},
+		{"the owner is the preferred node", "task-misplaced", "assignment-ignored"},
 		{"a task is canceled only if", "task-disturbed", "set-restarts-tasks"},
 		{"a successor waits until the task", "handover-too-early", "task-lock-per-node"},
 		{"also waits for lock holders", "handover-too-early", "leave-abandons-holder"},
