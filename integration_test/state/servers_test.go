@@ -178,6 +178,55 @@ func TestSplitTransactionIsNeitherAcceptedNorRefused(t *testing.T) {
 	contains(t, commitErr, "only a part")
 }
 
+// So many updates share their syncs in a batch, which must not hide the outcome of each.
+func TestConcurrentUpdatesFillAnAccount(t *testing.T) {
+	nc := natstest.Dial(t, natstest.Start(t, natstest.ConfigText(`
+		jetstream {sync_interval: always}
+		accounts {A {jetstream {max_file: 4MB}, users: [{user: node}]}}
+		no_auth_user: node`)).URL())
+	s, err := open[string](t, nc, cluster.Config{MaxBytes: 3 << 20})
+	noError(t, err)
+
+	js, _ := streamOf(t, nc)
+	natstest.CreateStream(t, js, jetstream.StreamConfig{Name: "logs"})
+	for range 6 { // This leaves about 1 MiB.
+		_, err := js.Publish(t.Context(), "logs", make([]byte, 500<<10))
+		noError(t, err)
+	}
+
+	var results sync.Map
+	var running sync.WaitGroup
+	value := strings.Repeat("x", 300)
+	for caller := range 300 {
+		running.Go(func() {
+			var err error
+			for i := 0; err == nil; i++ {
+				key := fmt.Sprint(caller, ".", i)
+				_, err = s.Update(t.Context(), key, func(v *string) error {
+					*v += value
+					return nil
+				})
+				results.Store(key, err)
+			}
+		})
+	}
+	running.Wait()
+
+	stored, err := s.All(t.Context())
+	noError(t, err)
+	for key, result := range results.Range {
+		got := stored[key.(string)]
+		err, _ := result.(error)
+		switch {
+		case err == nil && got == value:
+		case errors.Is(err, cluster.ErrFull) && got == "":
+		case errors.Is(err, cluster.ErrUnknown) && len(got) <= len(value): // A busy disk can cause a timeout.
+		default:
+			t.Errorf("Update(%q) = %v and has stored %d bytes, want the value once, or ErrFull and none", key, err, len(got))
+		}
+	}
+}
+
 func TestFortyNodesCommitToOneServer(t *testing.T) {
 	natstest.Slow(t)
 	const nodes, callers, rounds = 40, 8, 10
