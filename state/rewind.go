@@ -28,6 +28,7 @@ func (s *scanner) checkHistory(ctx context.Context) error {
 
 	s.server = server
 	s.checked = now
+	s.idle = 0
 	return nil
 }
 
@@ -47,7 +48,8 @@ func (s *scanner) mayHaveRestarted(ctx context.Context, server string) (bool, er
 		return false, err
 	}
 	if info.Config.Replicas <= 1 || info.Cluster == nil || info.Cluster.LeaderSince == nil {
-		return true, nil
+		// Only a silence hints at the restart of a remote server. A slow caller must not cause a scan after every page.
+		return server != s.server || time.Since(s.checked)-s.idle >= minRebootTime, nil
 	}
 
 	isNewLeader := info.TimeStamp.Sub(*info.Cluster.LeaderSince) <= time.Since(s.checked)
