@@ -39,6 +39,7 @@ type GroupPolicy struct {
 	Busy      int  // the number of individual requests in flight from which further ones queue up
 	MinSize   int  // the size from which a group is worth its cost
 	MayLinger bool // whether this request may be delayed until more have arrived
+	IsRead    bool // whether the caller may give up while its group is in flight
 }
 
 // GroupedRequest is one request of a group.
@@ -51,6 +52,7 @@ type GroupedRequest[In, Out any] struct {
 	sendGroup GroupSender[In, Out]
 	release   func() // called once the caller may read the fields below
 	isAwaited bool   // whether the caller is in Send
+	isCounted bool   // whether it counts as an individual request
 
 	Out      Out
 	Answered bool
@@ -78,8 +80,11 @@ func (g *Grouper[In, Out]) Send(
 	r.release = func() { close(ready) }
 	g.update(func() { g.enqueue(r) })
 	if !g.awaitRelease(ctx, ready, patience) {
-		switch {
-		case !g.withdraw(r):
+		switch wasQueued := g.withdraw(r); {
+		case !wasQueued && p.IsRead && ctx.Err() != nil:
+			g.update(func() { g.abandon(r) })
+			return out, outcome.Ended(ctx)
+		case !wasQueued:
 			<-ready // A write must not be sent after its caller has given up.
 		case ctx.Err() != nil:
 			return out, outcome.Ended(ctx)
@@ -183,8 +188,17 @@ func (g *Grouper[In, Out]) dispatchQueue() (alone []*GroupedRequest[In, Out]) {
 func (g *Grouper[In, Out]) countIndividual(requests []*GroupedRequest[In, Out]) {
 	for _, r := range requests {
 		if r.isAwaited && !r.Answered {
+			r.isCounted = true
 			g.individual++
 		}
+	}
+}
+
+// abandon notes that the caller of a dispatched request has returned. The caller must hold the lock.
+func (g *Grouper[In, Out]) abandon(r *GroupedRequest[In, Out]) {
+	r.isAwaited = false
+	if r.isCounted {
+		g.individual--
 	}
 }
 
