@@ -24,6 +24,14 @@ func (n needs) areEnabled(c jetstream.StreamConfig) bool {
 	return !lacksBatches && !lacksTTLs
 }
 
+// chooseUpgradeCommand returns the command with which an operator enables the settings that a stream lacks.
+func chooseUpgradeCommand(c jetstream.StreamConfig) string {
+	if c.AllowAtomicPublish {
+		return "nats stream edit " + c.Name + " --allow-msg-ttl"
+	}
+	return "catga streams upgrade"
+}
+
 // checkSetup returns an error if NATS cannot keep the guarantees of the write in a stream.
 func (n needs) checkSetup(info *jetstream.StreamInfo) error {
 	c := info.Config
