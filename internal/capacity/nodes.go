@@ -10,11 +10,12 @@ import (
 	"github.com/catga/catga-go/internal/natsio/access"
 )
 
-// These are the tested size of a cluster, and what three servers need together for a hundred idle nodes with handlers.
+// These are the tested sizes of a cluster, and what three servers need together for a hundred idle nodes with handlers.
 const (
-	TestedNodes          = 150
-	CoresPerHundredNodes = 0.5
-	MiBPerHundredNodes   = 700
+	TestedNodes            = 150
+	TestedNodesWithoutMail = 300
+	CoresPerHundredNodes   = 0.5
+	MiBPerHundredNodes     = 700
 )
 
 // DefaultConsumerLimit is the default_max_consumers of nats-server, which applies unless a stream or its account has a limit.
