@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/catga/catga-go/internal/natsio"
@@ -36,10 +37,23 @@ type Grouper[In, Out any] struct {
 
 // GroupPolicy says when a Grouper merges requests. A queue follows the policy of its oldest request.
 type GroupPolicy struct {
-	Busy      int  // the number of individual requests in flight from which further ones queue up
-	MinSize   int  // the size from which a group is worth its cost
-	MayLinger bool // whether this request may be delayed until more have arrived
-	IsRead    bool // whether the caller may give up while its group is in flight
+	Busy       int  // the number of individual requests in flight from which further ones queue up
+	MinSize    int  // the size from which a group is worth its cost
+	MayLinger  bool // whether this request may be delayed until more have arrived
+	MayAbandon bool // whether the caller may give up while its group is in flight
+}
+
+// AbandonedError is the context error of a caller that has given up while its group was in flight. The group may have
+// carried out the request.
+type AbandonedError struct{ error }
+
+// Unwrap returns the context error.
+func (e AbandonedError) Unwrap() error { return e.error }
+
+// runningGroup is a group whose sender has not returned. The lock of its Grouper guards it.
+type runningGroup struct {
+	wanted int // the number of its requests that are not abandoned
+	cancel context.CancelFunc
 }
 
 // GroupedRequest is one request of a group.
@@ -52,15 +66,20 @@ type GroupedRequest[In, Out any] struct {
 	sendGroup GroupSender[In, Out]
 	release   func() // called once the caller may read the fields below
 	isAwaited bool   // whether the caller is in Send
-	isCounted bool   // whether it counts as an individual request
+
+	group       *runningGroup // nil unless the request is in flight in a group
+	isAbandoned atomic.Bool
 
 	Out      Out
 	Answered bool
 	Lost     error // why it is unknown whether a group has carried out the request
 }
 
+// IsAbandoned reports whether the caller has given up. See [GroupPolicy.MayAbandon].
+func (r *GroupedRequest[In, Out]) IsAbandoned() bool { return r.isAbandoned.Load() }
+
 // GroupSender sends a group, sets the answers, and returns how long to send no further group. Many callers depend on it, so
-// its context is never canceled, and it needs a timeout.
+// its context is canceled only once all have abandoned it, and it needs a timeout.
 type GroupSender[In, Out any] func(context.Context, []*GroupedRequest[In, Out]) (pause time.Duration)
 
 // Send returns the answer that sendGroup has set for in, and otherwise the result of sendAlone, which gets the error that
@@ -80,12 +99,11 @@ func (g *Grouper[In, Out]) Send(
 	r.release = func() { close(ready) }
 	g.update(func() { g.enqueue(r) })
 	if !g.awaitRelease(ctx, ready, patience) {
-		switch wasQueued := g.withdraw(r); {
-		case !wasQueued && p.IsRead && ctx.Err() != nil:
-			g.update(func() { g.abandon(r) })
-			return out, outcome.Ended(ctx)
-		case !wasQueued:
-			<-ready // A write must not be sent after its caller has given up.
+		switch {
+		case !g.withdraw(r):
+			if !g.awaitDispatched(r, ready) {
+				return out, AbandonedError{outcome.Ended(ctx)}
+			}
 		case ctx.Err() != nil:
 			return out, outcome.Ended(ctx)
 		default:
@@ -136,6 +154,26 @@ func (g *Grouper[In, Out]) awaitRelease(ctx context.Context, ready <-chan struct
 	return awaitClose(ctx, ready, patience)
 }
 
+// awaitDispatched waits for the release of a request that has left the queue. It returns false if it has abandoned the
+// request instead.
+func (g *Grouper[In, Out]) awaitDispatched(r *GroupedRequest[In, Out], ready <-chan struct{}) bool {
+	if !r.policy.MayAbandon {
+		<-ready // A write must not be sent after its caller has given up.
+		return true
+	}
+
+	select {
+	case <-ready:
+		return true
+	case <-r.ctx.Done():
+	}
+
+	if hasOtherCallers := g.abandon(r); !hasOtherCallers {
+		<-ready // The group has finished or is canceled, and must not outlive its last caller.
+	}
+	return !r.IsAbandoned()
+}
+
 // awaitClose reports whether c is closed before ctx is done and the timeout has passed.
 func awaitClose(ctx context.Context, c <-chan struct{}, timeout time.Duration) bool {
 	select {
@@ -174,7 +212,7 @@ func (g *Grouper[In, Out]) dispatchQueue() (alone []*GroupedRequest[In, Out]) {
 	switch off := time.Until(g.offUntil) > 0; {
 	case len(g.queue) >= p.MinSize && !off:
 		size := min(len(g.queue), MaxGroupSize)
-		go g.runGroup(g.queue[:size])
+		g.startGroup(g.queue[:size])
 		g.queue = slices.Clone(g.queue[size:])
 		g.sending = true
 	case g.individual < p.Busy, off, time.Since(g.queue[0].queuedAt) >= natsio.RequestTimeout:
@@ -187,19 +225,26 @@ func (g *Grouper[In, Out]) dispatchQueue() (alone []*GroupedRequest[In, Out]) {
 // countIndividual counts the requests that Send is about to send alone. The caller must hold the lock.
 func (g *Grouper[In, Out]) countIndividual(requests []*GroupedRequest[In, Out]) {
 	for _, r := range requests {
-		if r.isAwaited && !r.Answered {
-			r.isCounted = true
+		if r.isAwaited && !r.Answered && !r.IsAbandoned() {
 			g.individual++
 		}
 	}
 }
 
-// abandon notes that the caller of a dispatched request has returned. The caller must hold the lock.
-func (g *Grouper[In, Out]) abandon(r *GroupedRequest[In, Out]) {
-	r.isAwaited = false
-	if r.isCounted {
-		g.individual--
+// abandon gives up a request if its group is still in flight, and cancels the group unless other callers wait for it.
+func (g *Grouper[In, Out]) abandon(r *GroupedRequest[In, Out]) (hasOtherCallers bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if r.group == nil {
+		return false
 	}
+
+	r.isAbandoned.Store(true)
+	r.group.wanted--
+	if r.group.wanted == 0 {
+		r.group.cancel()
+	}
+	return r.group.wanted > 0
 }
 
 // withdraw removes a request from the queue. It returns false if the request has already been dispatched.
@@ -213,9 +258,30 @@ func (g *Grouper[In, Out]) withdraw(r *GroupedRequest[In, Out]) bool {
 	return i >= 0
 }
 
-func (g *Grouper[In, Out]) runGroup(group []*GroupedRequest[In, Out]) {
-	pause := group[0].sendGroup(context.WithoutCancel(group[0].ctx), group)
+// startGroup sends a group on a new goroutine. The caller must hold the lock.
+func (g *Grouper[In, Out]) startGroup(group []*GroupedRequest[In, Out]) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(group[0].ctx))
+	running := &runningGroup{wanted: len(group), cancel: cancel}
+	for _, r := range group {
+		r.group = running
+	}
+
+	go func() {
+		defer cancel()
+		g.runGroup(ctx, group)
+	}()
+}
+
+func (g *Grouper[In, Out]) runGroup(ctx context.Context, group []*GroupedRequest[In, Out]) {
+	pause := group[0].sendGroup(ctx, group)
+	if ctx.Err() != nil {
+		pause = 0 // The failure of a canceled group says nothing about the server.
+	}
+
 	g.update(func() {
+		for _, r := range group {
+			r.group = nil
+		}
 		g.offUntil = time.Now().Add(pause)
 		g.countIndividual(group)
 	})

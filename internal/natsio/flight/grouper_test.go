@@ -2,6 +2,7 @@ package flight
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"testing"
@@ -72,4 +73,35 @@ func TestRequestsLinger(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestGroupLastsAsLongAsItsLastCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := Grouper[int, int]{individual: 1}
+		begin := time.Now()
+		var lasted time.Duration
+		sendGroup := func(ctx context.Context, _ []*GroupedRequest[int, int]) time.Duration {
+			natsio.Sleep(ctx, natsio.RequestTimeout)
+			lasted = time.Since(begin)
+			return VerdictLifetime
+		}
+
+		var callers sync.WaitGroup
+		for _, patience := range []time.Duration{time.Millisecond, time.Second} {
+			ctx, cancel := context.WithCancel(t.Context())
+			time.AfterFunc(patience, cancel)
+			callers.Go(func() {
+				_, err := g.Send(ctx, GroupPolicy{Busy: 1, MinSize: 2, MayAbandon: true}, 0, nil, sendGroup)
+				if took := time.Since(begin); !errors.Is(err, context.Canceled) || took != patience {
+					t.Errorf("Send() = %v after %v, want context.Canceled after %v", err, took, patience)
+				}
+			})
+		}
+		callers.Wait()
+
+		if pause := time.Until(g.offUntil); lasted != time.Second || pause != 0 || g.individual != 1 {
+			t.Errorf("the group lasted %v, and left a pause of %v and %d individual requests, want 1s, 0s and 1",
+				lasted, pause, g.individual)
+		}
+	})
 }

@@ -29,7 +29,7 @@ func (g *GroupRead) ReadLast(
 	if !IsSingleServer(nc) {
 		return get()
 	}
-	return g.reads.Send(ctx, flight.GroupPolicy{Busy: busyReads, MinSize: minGroupedReads, IsRead: true}, subject,
+	return g.reads.Send(ctx, flight.GroupPolicy{Busy: busyReads, MinSize: minGroupedReads, MayAbandon: true}, subject,
 		func(error) (Message, error) { return get() },
 		func(ctx context.Context, group []*groupedRead) time.Duration {
 			if g.readGroup(ctx, nc, stream, group) != nil {

@@ -1,0 +1,60 @@
+package state_test
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/state"
+)
+
+func TestCanceledUpdatesDoNotWaitForTheirGroup(t *testing.T) {
+	clustertest.FakeTime(t, func(t *testing.T) {
+		c := clustertest.New(t)
+		s, err := state.Open[int](t.Context(), c.Node("a", nil), "accounts")
+		noError(t, err)
+		noError(t, increment(t, s, "first"))
+
+		ctx, cancel := context.WithCancel(t.Context())
+		errs := make([]error, 200) // So many writes form a group.
+		mayWrite := make(chan struct{})
+		var updating sync.WaitGroup
+		for i := range errs {
+			updating.Go(func() {
+				_, errs[i] = s.Update(ctx, strconv.Itoa(i), func(n *int) error {
+					<-mayWrite
+					*n++
+					return nil
+				})
+			})
+		}
+
+		time.Sleep(time.Millisecond) // All have read their keys.
+		c.SetLatency(500 * time.Millisecond)
+		close(mayWrite)
+		time.Sleep(time.Millisecond) // The writes are in flight.
+
+		start := time.Now()
+		cancel()
+		updating.Wait()
+		if took := time.Since(start); took > 0 {
+			t.Errorf("the updates returned %v after their cancellation, want immediately", took)
+		}
+
+		c.SetLatency(0)
+		time.Sleep(time.Second) // The writes arrive.
+		stored, err := s.All(t.Context())
+		noError(t, err)
+		for i, err := range errs {
+			isStored := stored[strconv.Itoa(i)] > 0
+			if !errors.Is(err, context.Canceled) || (isStored && !errors.Is(err, cluster.ErrUnknown)) {
+				t.Fatalf("Update() = %v with stored = %v, want context.Canceled, and ErrUnknown for a stored value", err, isStored)
+			}
+		}
+	})
+}
