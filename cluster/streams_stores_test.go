@@ -66,7 +66,7 @@ func TestUpgradeCoversThePermittedStores(t *testing.T) {
 			values["ann"]++
 			values["receipt"]++
 			return nil
-		}, state.TTL(time.Hour, "receipt"))
+		})
 		return err
 	}
 
@@ -80,4 +80,33 @@ func TestUpgradeCoversThePermittedStores(t *testing.T) {
 
 	wantUpgrade(admin, "state.prices")
 	wantUpgrade(admin)
+}
+
+// NATS cannot turn TTLs off, and UpdateKeyValue omits that setting.
+func TestUpgradedStoreAcceptsUpdateKeyValue(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		n := startNode(t, natstest.Memory(t).Dial(t), cluster.Config{Node: "a"}, nil)
+		createOldStore(t, n, "accounts")
+		if got, err := n.Streams().Upgrade(t.Context()); err != nil || len(got) != 1 {
+			t.Fatalf("Upgrade() = %q, %v, want the store", got, err)
+		}
+
+		js, _ := jetstream.New(n.Conn())
+		config := jetstream.KeyValueConfig{Bucket: "catga-state_shop_accounts", Storage: jetstream.MemoryStorage, TTL: time.Hour}
+		_, err := js.UpdateKeyValue(t.Context(), config)
+		noError(t, err)
+	})
+}
+
+func TestUpgradeSkipsAStoreThatCannotHaveBatches(t *testing.T) {
+	n := startNode(t, natstest.Dial(t, natstest.Start(t).URL()), cluster.Config{Node: "a"}, nil)
+	js, _ := jetstream.New(n.Conn())
+	_, err := js.CreateStream(t.Context(), jetstream.StreamConfig{
+		Name: "KV_catga-state_shop_cache", Subjects: []string{"$KV.catga-state_shop_cache.>"}, PersistMode: jetstream.AsyncPersistMode,
+	})
+	noError(t, err)
+
+	if got, err := n.Streams().Upgrade(t.Context()); err != nil || len(got) > 0 {
+		t.Errorf("Upgrade() = %q, %v, want no change", got, err)
+	}
 }

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -25,11 +26,15 @@ func (n needs) areEnabled(c jetstream.StreamConfig) bool {
 }
 
 // chooseUpgradeCommand returns the command with which an operator enables the settings that a stream lacks.
-func chooseUpgradeCommand(c jetstream.StreamConfig) string {
-	if c.AllowAtomicPublish {
-		return "nats stream edit " + c.Name + " --allow-msg-ttl"
+func (n needs) chooseUpgradeCommand(c jetstream.StreamConfig) string {
+	var commands []string
+	if !c.AllowAtomicPublish {
+		commands = append(commands, "catga streams upgrade")
 	}
-	return "catga streams upgrade"
+	if n.ttl > 0 && !c.AllowMsgTTL {
+		commands = append(commands, "nats stream edit "+c.Name+" --allow-msg-ttl")
+	}
+	return strings.Join(commands, " && ")
 }
 
 // checkSetup returns an error if NATS cannot keep the guarantees of the write in a stream.
