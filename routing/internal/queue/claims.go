@@ -3,12 +3,14 @@ package queue
 import (
 	"context"
 	"encoding/binary"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // A release must not shorten the deadline of a message that a live node holds. If the consumer lost its leader before the
@@ -20,6 +22,9 @@ const (
 	// know the question, extends its deadlines in the remaining time.
 	claimShare = 6
 	claimBytes = 8 // one big-endian stream sequence
+
+	// claimFeedSize holds a message from each node of a large cluster.
+	claimFeedSize = 1024
 )
 
 // collectClaims returns the stream sequences that nodes claim within the given time. A slow release would overwrite the short
@@ -29,11 +34,12 @@ func (c *consumer) collectClaims(ctx context.Context, wait time.Duration) (map[u
 		return c.askForClaims(ctx, wait)
 	}
 
-	touches, err := c.q.NC.SubscribeSync(c.touchSubject())
+	touches := make(chan *nats.Msg, claimFeedSize)
+	unsubscribe, err := c.q.hub.Subscribe(c.q.Subject(wire.Touch.Relative(">")), c.touchSubject(), touches)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = touches.Unsubscribe() }() // It fails only if the connection is closed.
+	defer unsubscribe()
 
 	claimed, err := c.askForClaims(ctx, wait)
 	if err != nil || !hasSeenRelease(touches) {
@@ -44,27 +50,28 @@ func (c *consumer) collectClaims(ctx context.Context, wait time.Duration) (map[u
 	return c.askForClaims(ctx, wait)
 }
 
-// hasSeenRelease reports whether a subscription has received the touch request that ends a release.
-func hasSeenRelease(touches *nats.Subscription) bool {
-	for {
-		m, err := touches.NextMsg(0)
-		if err != nil {
-			return false
-		}
-		if m.Reply == "" && len(m.Data) == 0 {
+// hasSeenRelease reports whether a feed holds the touch request that ends a release.
+func hasSeenRelease(touches <-chan *nats.Msg) bool {
+	for range len(touches) {
+		if m := <-touches; m.Reply == "" && len(m.Data) == 0 {
 			return true
 		}
 	}
+	return false
 }
 
+// askForClaims receives its replies through the hub, because a node releases all its kinds concurrently, and NATS may limit
+// its subscriptions.
 func (c *consumer) askForClaims(ctx context.Context, wait time.Duration) (map[uint64]bool, error) {
-	replies, err := c.q.NC.SubscribeSync(c.q.NC.NewInbox())
+	replies := make(chan *nats.Msg, claimFeedSize)
+	inbox := fmt.Sprint(c.q.claimInbox, ".", c.q.claimRounds.Add(1))
+	unsubscribe, err := c.q.hub.Subscribe(c.q.claimInbox+".*", inbox, replies)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = replies.Unsubscribe() }() // It fails only if the connection is closed.
+	defer unsubscribe()
 
-	if err := c.q.NC.PublishRequest(c.touchSubject(), replies.Subject, nil); err != nil {
+	if err := c.q.NC.PublishRequest(c.touchSubject(), inbox, nil); err != nil {
 		return nil, err
 	}
 
@@ -73,15 +80,22 @@ func (c *consumer) askForClaims(ctx context.Context, wait time.Duration) (map[ui
 
 	claimed := map[uint64]bool{}
 	for {
-		reply, err := replies.NextMsgWithContext(waiting)
-		if err != nil {
+		select {
+		case reply := <-replies:
+			if reply.Header.Get("Status") != "" { // The server reports that no node is listening.
+				return claimed, nil
+			}
+			addClaims(claimed, reply.Data)
+		case <-waiting.Done():
 			return claimed, ctx.Err()
 		}
+	}
+}
 
-		for seq := range slices.Chunk(reply.Data, claimBytes) {
-			if len(seq) == claimBytes {
-				claimed[binary.BigEndian.Uint64(seq)] = true
-			}
+func addClaims(claimed map[uint64]bool, reply []byte) {
+	for seq := range slices.Chunk(reply, claimBytes) {
+		if len(seq) == claimBytes {
+			claimed[binary.BigEndian.Uint64(seq)] = true
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
@@ -50,6 +52,32 @@ func TestReleaseShortensOnlyUnclaimedDeadlines(t *testing.T) {
 		l.check(q.Release(t.Context(), "k"))
 		if nak, err := naks.NextMsg(time.Second); err == nil {
 			t.Errorf("the release has shortened the deadline of a running message: %s", nak.Data)
+		}
+	})
+}
+
+// Join leaves only a few subscriptions to spare, however many kinds a node has.
+func TestConcurrentReleasesShareOneSubscription(t *testing.T) {
+	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
+		var ran runs
+		q := l.startKind(blockingKind(&ran, nil))
+		send(t, q, msgstore.Any, "running")
+		natstest.Eventually(t, "the message runs", func() bool { return ran.len() == 1 })
+
+		questions := must(q.NC.SubscribeSync(q.Subject(wire.Touch.Relative("WORK.*"))))
+		before := q.NC.NumSubscriptions()
+
+		var releases sync.WaitGroup
+		defer releases.Wait()
+		for range 10 {
+			releases.Go(func() { l.check(q.RepeatRelease(t.Context(), "k", func() bool { return true })) })
+		}
+		for range 10 {
+			must(questions.NextMsg(time.Minute))
+		}
+
+		if got := q.NC.NumSubscriptions() - before; got > 1 {
+			t.Errorf("ten releases have added %d subscriptions, want at most 1", got)
 		}
 	})
 }
