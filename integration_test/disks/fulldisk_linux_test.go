@@ -6,11 +6,14 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/embedded"
@@ -58,6 +61,40 @@ func TestFullDiskSplitsNoTransaction(t *testing.T) {
 			reportAlarms([]*machine{m})
 			retry(t, "store the last edition", b.revise)
 		})
+	}
+}
+
+func TestStartWithoutSpaceForAllTombstones(t *testing.T) {
+	natstest.Scenario(t)
+	m := newMachines(t, 1)[0]
+	run(t, "mount", "-t", "tmpfs", "-o", "size=32m", "tmpfs", m.dir)
+	m.unmountWithTest()
+	start(m)
+
+	ctx := t.Context()
+	nc := must(cluster.Dial(ctx, m.addr))
+	defer nc.Close()
+	js := must(jetstream.New(nc))
+	stream := must(js.CreateStream(ctx, jetstream.StreamConfig{Name: "KEYS", Subjects: []string{"key.*"}, MaxMsgsPerSubject: 1}))
+
+	must(js.Publish(ctx, "key.kept", nil))
+	must(js.Publish(ctx, "key.deleted", nil))
+	must(0, stream.DeleteMsg(ctx, must(js.Publish(ctx, "key.deleted", nil)).Sequence))
+	for range 10_000 { // Their tombstones would take 300 KB.
+		must(js.Publish(ctx, "key.busy", nil))
+	}
+	m.stop(os.Kill)
+
+	m.leaveSpace(128 << 10)
+	start(m)
+	retry(t, "write after the start", func(ctx context.Context) error {
+		_, err := js.Publish(ctx, "key.busy", nil)
+		return err
+	})
+
+	got := must(stream.Info(ctx, jetstream.WithSubjectFilter(">"))).State.Subjects
+	if want := map[string]uint64{"key.kept": 1, "key.busy": 1}; !maps.Equal(got, want) {
+		t.Errorf("got the keys %v, want %v", got, want)
 	}
 }
 

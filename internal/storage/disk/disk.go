@@ -13,6 +13,12 @@ const (
 	errorDiskFull       = syscall.Errno(112)
 )
 
+// IsFull reports whether err means that a disk or a quota has too little space.
+func IsFull(err error) bool {
+	errno, _ := errors.AsType[syscall.Errno](err)
+	return errno == syscall.ENOSPC || errno == syscall.EDQUOT || errno == errorHandleDiskFull || errno == errorDiskFull
+}
+
 // Advice returns what an operator can do about err, or "" if err is not a known file system error.
 func Advice(err error) string {
 	for _, c := range []struct {

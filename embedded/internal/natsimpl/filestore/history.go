@@ -19,6 +19,8 @@ type history struct {
 	last        stamp // of any record
 	lastMessage uint64
 	hasDisorder bool // A sequence number repeats or goes back.
+
+	messages, bytes int64 // including the removed messages
 }
 
 func newHistory(index streamIndex) *history {
@@ -46,6 +48,8 @@ func (h *history) add(r record) {
 		h.hasDisorder = true
 	}
 	h.lastMessage = r.seq
+	h.messages++
+	h.bytes += int64(r.size)
 	h.subjects[string(r.subject)] = append(h.subjects[string(r.subject)], r.seq)
 }
 
@@ -54,6 +58,13 @@ type burialRules struct {
 	limit         int  // of the messages per subject
 	mayLackWrites bool // A message may be missing because it was lost, as in a power failure without syncs.
 	isReplicated  bool
+
+	// The stream discards its oldest messages beyond those of these limits that are positive.
+	maxMessages, maxBytes int64
+
+	// savesSpace omits the messages that nats-server removes by itself. Until its next index, they then have only the proof that
+	// they had before the crash.
+	savesSpace bool
 }
 
 // burialPlan lists the changes that keep removed messages from returning.
@@ -83,6 +94,10 @@ func (h *history) planBurial(rules burialRules) (plan burialPlan) {
 			removed = removed[1:]
 			plan.dropsIndex = true
 		}
+
+		if rules.savesSpace && h.evictsByItself(seqs, removed, rules) {
+			continue
+		}
 		plan.tombstones = append(plan.tombstones, removed...)
 	}
 	slices.Sort(plan.tombstones)
@@ -98,6 +113,28 @@ func (h *history) planBurial(rules burialRules) (plan burialPlan) {
 		plan.lostEnd = h.index.last.seq
 	}
 	return plan
+}
+
+// evictsByItself reports whether the recovery of nats-server drops the removed messages of a subject, at no cost to others.
+func (h *history) evictsByItself(seqs, removed []uint64, rules burialRules) bool {
+	if len(removed) == 0 {
+		return true
+	}
+
+	// nats-server applies the limits of the stream first, and counts the removed messages.
+	hasTooMany := rules.maxMessages > 0 && h.messages > rules.maxMessages
+	isTooLarge := rules.maxBytes > 0 && h.bytes > rules.maxBytes
+	if hasTooMany || isTooLarge {
+		return false
+	}
+
+	successors := 0
+	for _, seq := range seqs {
+		if seq > removed[0] && !h.tombstones.Exists(seq) {
+			successors++
+		}
+	}
+	return successors >= rules.limit
 }
 
 // findRemoved returns the messages of one subject that were removed and lack a tombstone, in descending order.

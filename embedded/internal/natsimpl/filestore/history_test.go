@@ -36,6 +36,8 @@ func TestPlanBurial(t *testing.T) {
 	synced := burialRules{limit: 1}
 	lazy := burialRules{limit: 1, mayLackWrites: true}
 	replica := burialRules{limit: 1, mayLackWrites: true, isReplicated: true}
+	full := burialRules{limit: 1, savesSpace: true}
+	fullTopic := burialRules{limit: 1, savesSpace: true, maxMessages: 2}
 	older := makeIndex(3, "b1")
 	older.last.time = 1
 
@@ -64,6 +66,11 @@ func TestPlanBurial(t *testing.T) {
 		"index within an overwrite":   {records: "a1 a2 -2 b3", index: makeIndex(2, "a1 a2"), rules: synced, want: []uint64{1}},
 		"limit of two":                {records: "a1 a2 a3 b4 a5", rules: burialRules{limit: 2}, want: []uint64{1, 2}},
 		"limit of two with deletions": {records: "a1 a2 -2 a3", rules: burialRules{limit: 2}},
+
+		"full disk":                      {records: "a1 b2 a3", rules: full},
+		"full disk, deleted successor":   {records: "a1 b2 a3 -3 b4", rules: full, want: []uint64{1}},
+		"full disk, successor is gone":   {records: "a1 b3", index: makeIndex(3, "b3"), rules: full, want: []uint64{1}},
+		"full disk, limit of the stream": {records: "b1 a2 a3", rules: fullTopic, want: []uint64{2}},
 	} {
 		h := newHistory(c.index)
 		for _, r := range parseRecords(c.records) {

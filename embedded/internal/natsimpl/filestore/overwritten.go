@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/catga/catga-go/embedded/internal/durable"
+	"github.com/catga/catga-go/internal/storage/disk"
 )
 
 // nats-server writes no tombstone for a message that the limit per subject removes. Only its index records that, and after a
@@ -19,20 +20,24 @@ import (
 // tombstonesPerBlock keeps a block of tombstones at 3 MB, which is smaller than a usual block of messages.
 const tombstonesPerBlock = 100_000
 
-// findEvictionLimit returns the number of messages beyond which a subject loses its oldest, or 0 if there is none.
-func findEvictionLimit(config server.FileStreamInfo) int {
-	if config.DiscardNewPer {
-		return 0
+// newBurialRules returns the rules that follow from a configuration. Their limit is 0 if no subject loses its oldest message.
+func newBurialRules(config server.FileStreamInfo) burialRules {
+	rules := burialRules{isReplicated: config.Replicas > 1}
+	if !config.DiscardNewPer {
+		rules.limit = int(max(config.MaxMsgsPer, 0))
 	}
-	return int(max(config.MaxMsgsPer, 0))
+	if config.Discard == server.DiscardOld {
+		rules.maxMessages = config.MaxMsgs
+		rules.maxBytes = config.MaxBytes
+	}
+	return rules
 }
 
 // chooseBurial returns the rules for the missing tombstones of a stream, or the zero value if it needs none.
 func (d blockDir) chooseBurial(config server.FileStreamInfo, syncsAlways bool, mark Mark) burialRules {
-	limit := findEvictionLimit(config)
-	isReplicated := config.Replicas > 1
-	replaysLog := isReplicated && syncsAlways // The snapshot lists the removed messages, and the log repeats later removals.
-	if limit == 0 || replaysLog {
+	rules := newBurialRules(config)
+	replaysLog := rules.isReplicated && syncsAlways // The snapshot lists the removed messages, and the log repeats later removals.
+	if rules.limit == 0 || replaysLog {
 		return burialRules{}
 	}
 
@@ -43,7 +48,8 @@ func (d blockDir) chooseBurial(config server.FileStreamInfo, syncsAlways bool, m
 
 	wasLazy := !syncsAlways || mark.IsLazy || config.PersistMode == server.AsyncPersistMode
 	hasAllWrites := d.ledger.isSeal() || !wasLazy
-	return burialRules{limit: limit, mayLackWrites: !hasAllWrites, isReplicated: isReplicated}
+	rules.mayLackWrites = !hasAllWrites
+	return rules
 }
 
 // buryOverwritten adds blocks with the missing tombstones. Each is written atomically and changes no conclusion about the
@@ -55,15 +61,14 @@ func (d blockDir) buryOverwritten(index streamIndex, rules burialRules) error {
 	}
 
 	plan := h.planBurial(rules)
-	if len(plan.tombstones) > 0 {
-		if err := d.syncBlocks(); err != nil {
-			return err
-		}
+	err = d.writeTombstones(plan)
+	if disk.IsFull(err) {
+		rules.savesSpace = true
+		plan = h.planBurial(rules)
+		err = d.writeTombstones(plan)
 	}
-	for part := range slices.Chunk(plan.tombstones, tombstonesPerBlock) {
-		if err := d.appendTombstones(part, plan.time); err != nil {
-			return err
-		}
+	if err != nil {
+		return err
 	}
 
 	if plan.dropsIndex {
@@ -75,6 +80,39 @@ func (d blockDir) buryOverwritten(index streamIndex, rules burialRules) error {
 	// This comes last. Beside the index, this tombstone would make the next start take the lost messages for deleted ones.
 	if plan.lostEnd > 0 {
 		return d.advanceTo(plan.lostEnd)
+	}
+	return nil
+}
+
+// writeTombstones adds the blocks of a plan. If one of them fails, it frees the space of the others.
+func (d blockDir) writeTombstones(plan burialPlan) error {
+	if len(plan.tombstones) == 0 {
+		return nil
+	}
+	if err := d.syncBlocks(); err != nil {
+		return err
+	}
+
+	lastBlock := slices.Max(append(d.listBlocks(), 0))
+	for part := range slices.Chunk(plan.tombstones, tombstonesPerBlock) {
+		if err := d.appendTombstones(part, plan.time); err != nil {
+			return errors.Join(err, d.removeBlocksAfter(lastBlock))
+		}
+	}
+	return nil
+}
+
+func (d blockDir) removeBlocksAfter(last int) error {
+	for _, index := range slices.Backward(d.listBlocks()) {
+		if index <= last {
+			break
+		}
+		if err := durable.Remove(d.resolve(d.blockFile(index))); err != nil {
+			return err
+		}
+		if err := durable.Remove(d.resolve(d.keyFile(index))); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -134,5 +172,8 @@ func (d blockDir) appendTombstones(seqs []uint64, unixNano int64) error {
 	for _, seq := range seqs {
 		b.records = append(b.records, b.encodeTombstone(seq, unixNano)...)
 	}
-	return durable.WriteFile(d.resolve(d.blockFile(next)), b.encode(b.records))
+	if err := durable.WriteFile(d.resolve(d.blockFile(next)), b.encode(b.records)); err != nil {
+		return errors.Join(err, durable.Remove(d.resolve(d.keyFile(next))))
+	}
+	return nil
 }

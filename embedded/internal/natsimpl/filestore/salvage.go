@@ -94,8 +94,8 @@ func (v salvage) salvageStream(lastSeq uint64) error {
 			lastSeq = max(lastSeq, kept+1)
 		}
 	}
-	if limit := findEvictionLimit(config); limit > 0 {
-		rules := burialRules{limit: limit, mayLackWrites: true, isReplicated: config.Replicas > 1}
+	if rules := newBurialRules(config); rules.limit > 0 {
+		rules.mayLackWrites = true
 		if err := v.buryOverwritten(lastIndex, rules); err != nil {
 			return err
 		}
