@@ -11,6 +11,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/state"
 )
 
@@ -103,6 +104,9 @@ func TestUpgradeSkipsAStoreThatCannotHaveBatches(t *testing.T) {
 	js, _ := jetstream.New(n.Conn())
 	_, err := js.CreateStream(t.Context(), jetstream.StreamConfig{
 		Name: "KV_catga-state_shop_cache", Subjects: []string{"$KV.catga-state_shop_cache.>"}, PersistMode: jetstream.AsyncPersistMode,
+		RePublish: &jetstream.RePublish{
+			Source: "$KV.catga-state_shop_cache.>", Destination: wire.Cluster("shop").StateFeedSubject("cache", ">"),
+		},
 	})
 	noError(t, err)
 
