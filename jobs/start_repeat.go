@@ -80,7 +80,7 @@ func (s *store) ensureMessage(ctx context.Context, j *record, input jobrecord.In
 	case !input.IsComplete():
 		return nil
 	case j.CanRepeatFirstMessage(s.since(j.Changed), now):
-		err := outcome.Ignore(s.sender().SendPrepared(ctx, j.FirstMessage(input, now)), cluster.ErrDuplicate)
+		err := outcome.Ignore(s.resendFirstMessage(ctx, j, input), cluster.ErrDuplicate)
 		if errors.Is(err, cluster.ErrFull) { // A full queue can refuse a duplicate too.
 			if found, _ := s.hasFirstMessage(ctx, j, input); found {
 				return nil
@@ -126,18 +126,31 @@ func (s *store) hasFirstMessage(ctx context.Context, j *record, input jobrecord.
 			return found, err
 		}
 	}
-	routed := *j
-	routed.Input = input
-	found, err := s.applyToQueued(ctx, &routed, func(context.Context, string) error { return nil })
+	found, err := s.searchFirstMessage(ctx, j, input)
 	if errors.Is(err, errScanLimit) { // Repeats must not double a long backlog. The reconciler can resend a kept input.
 		return j.Input.IsComplete(), nil
 	}
 	return found, err
 }
 
-// RepeatFirstMessage sends the message that a record has kept. The server drops it if the job has it already.
+// searchFirstMessage reports whether the queues hold a due message of the job. It can return errScanLimit.
+func (s *store) searchFirstMessage(ctx context.Context, j *record, input jobrecord.Input) (bool, error) {
+	routed := *j
+	routed.Input = input
+	return s.applyToQueued(ctx, &routed, func(context.Context, string) error { return nil })
+}
+
+// resendFirstMessage sends the first message of a recent job, or returns ErrDuplicate if the job has it already.
+func (s *store) resendFirstMessage(ctx context.Context, j *record, input jobrecord.Input) error {
+	if s.hasForgottenMessage(ctx, j, input) {
+		return cluster.ErrDuplicate
+	}
+	return s.sender().SendPrepared(ctx, j.FirstMessage(input, s.now()))
+}
+
+// RepeatFirstMessage sends the message that a record has kept, unless the job has it already.
 func (s *store) RepeatFirstMessage(ctx context.Context, j *record) error {
-	err := s.sender().SendPrepared(ctx, j.FirstMessage(j.Input, s.now()))
+	err := s.resendFirstMessage(ctx, j, j.Input)
 	if err == nil {
 		err = s.confirmJob(ctx, j)
 	}
