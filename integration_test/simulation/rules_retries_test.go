@@ -132,7 +132,8 @@ func (k *checker) checkConfirmedRuns() {
 	for s := range k.listSuccessions(0) {
 		p := s.previous.process
 		isConfirmed := p.hasLeft && !p.hasWarned && s.previous.end.at > p.draining
-		if isConfirmed && k.finds(s.previous.finishes()) {
+		isRepeat := s.previous.end.before(s.next.begin) // The rule runs-twice-at-once judges a run that began earlier.
+		if isConfirmed && isRepeat && k.finds(s.previous.finishes()) {
 			k.fail("%s ended at %v while %s was leaving, and runs again at %v", s.next.messageID, s.previous.end, p.id, s.next.begin)
 		}
 	}
