@@ -21,8 +21,9 @@ const (
 // restart is a member that is leaving, or that has left or joined within restartGrace.
 type restart struct {
 	cluster.Member
-	at  time.Time
-	age time.Duration
+	at       time.Time
+	age      time.Duration
+	isRemote bool // The node embeds no server.
 }
 
 func hasLeft(m cluster.Member) bool {
@@ -32,7 +33,7 @@ func hasLeft(m cluster.Member) bool {
 func listRestarts(s *State) (all []restart) {
 	formed := s.evidence.stream(wire.Members).Created.Add(formingTime)
 	for _, m := range s.evidence.allMembers() {
-		r := restart{Member: m}
+		r := restart{Member: m, isRemote: s.evidence.remote[m.ID]}
 		switch {
 		case m.State == cluster.Leaving:
 			r.at = s.Time
@@ -77,9 +78,16 @@ func isHandlerGone(r restart, f Finding) bool {
 	return r.State != cluster.Online && (r.Handles(f.Kind) || slices.ContainsFunc(r.Kinds, subscribes))
 }
 
+// mayIncludeServer reports whether a server can have restarted with the node. A separate server counts only if it has the
+// node's name, because both are then on one machine.
+func (r restart) mayIncludeServer(name string) bool {
+	return !r.isRemote || r.ID == name
+}
+
 // isServerStopping goes by names and times, like isSameMachine.
 func isServerStopping(r restart, f Finding) bool {
-	return r.State != cluster.Online && (r.ID == f.Server || r.at.Sub(f.Since).Abs() <= sameMachineWindow)
+	isRelated := r.ID == f.Server || r.at.Sub(f.Since).Abs() <= sameMachineWindow
+	return r.State != cluster.Online && isRelated && r.mayIncludeServer(f.Server)
 }
 
 // isServerCatchingUp ignores a node that is merely leaving, because its server still has all replicas.
@@ -88,6 +96,10 @@ func isServerCatchingUp(r restart, _ Finding) bool { return r.State != cluster.L
 // isServerStarting is isServerCatchingUp for a silent server. A server that restarts falls silent after its node has left, and
 // before its next node joins. Only a name ties a node to a server, so any other node gives the server just the time to be heard.
 func isServerStarting(r restart, f Finding) bool {
+	if !r.mayIncludeServer(f.Server) {
+		return false
+	}
+
 	wasSilentBefore := r.at.Sub(f.Since) > replicas.HeardWithin
 	switch r.State {
 	case cluster.Online:
