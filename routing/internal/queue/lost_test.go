@@ -321,6 +321,29 @@ func TestPoison(t *testing.T) {
 	}
 }
 
+// Beside a subscriber to ">", the server keeps delivering to the pull requests of nodes that have crashed.
+func TestDeliveriesThatReachNoNodeCountOnceAgainstASuspect(t *testing.T) {
+	t.Parallel()
+	url := natstest.Start(t).URL()
+	var ran runs
+	join(t, url, "first", ran.kind()).Close()
+
+	suspect := msgstore.Message{To: msgstore.Any, Kind: "k", ID: "healthy", Header: map[string][]string{msgstore.HeaderDeliveries: {"6"}}}
+	if err := open(t, url, config{Node: "sender"}).Send(t.Context(), suspect); err != nil {
+		t.Fatal(err)
+	}
+
+	consumer := must(stream(t, url, "WORK").Consumer(t.Context(), "w:k"))
+	for range 3 {
+		if err := must(consumer.Next()).Nak(); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	join(t, url, "last", ran.kind())
+	natstest.Eventually(t, "the message runs", func() bool { return ran.of("healthy") == 1 })
+}
+
 func TestLongHandler(t *testing.T) {
 	t.Parallel()
 	t.Run("its message is copied", func(t *testing.T) { t.Parallel(); longHandler(t) })
