@@ -24,8 +24,8 @@ func (d difference) String() string {
 
 func startsWith(pattern string) *regexp.Regexp { return regexp.MustCompile("^(?:" + pattern + ")") }
 
-// repeat matches a redelivery, a postponed job, and a failure after which the service tries again.
-var repeat = startsWith(`[\w-]+: (repeated|error) |job: attempt 1 returned snoozed`)
+// repeat matches a redelivery, or a failure after which the service tries again.
+var repeat = startsWith(`[\w-]+: (repeated|error) `)
 
 func (o observation) isRepeat() bool { return repeat.MatchString(o.String()) }
 

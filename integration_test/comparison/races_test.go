@@ -119,12 +119,6 @@ var races = []race{
 		atMost:  3,
 		reason:  "the request times out while slow servers create the streams",
 	},
-	{
-		during:  natsFails | machineStalls,
-		pattern: startsWith(`(job: |saga: )?WARN .*(a job|its message) is postponed`),
-		atMost:  3,
-		reason:  "an election of the jobs bucket can outlast the timeout of a read",
-	},
 
 	// Findings
 	{
@@ -153,12 +147,6 @@ var races = []race{
 	},
 
 	// Delivery
-	{
-		during:  natsFails | machineStalls,
-		pattern: startsWith(`job: attempt 1 returned snoozed`),
-		atMost:  3,
-		reason:  "the middleware sees a postponed job as a snooze",
-	},
 	{
 		during:  natsFails | copyCrashes | machineStalls,
 		pattern: startsWith(`[\w-]+: repeated (attempt|step|undo)`),
