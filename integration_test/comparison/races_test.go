@@ -85,9 +85,9 @@ var races = []race{
 	},
 	{
 		during:  natsFails,
-		pattern: startsWith(`WARN NATS reports an error: write .*(broken pipe|connection reset|closed pipe)`),
+		pattern: startsWith(`WARN NATS reports an error: .*(broken pipe|connection reset|closed pipe|EOF)`),
 		atMost:  3,
-		reason:  "a client can write before it notices that its server has closed the connection",
+		reason:  "a stopping server can close a connection during a write or a reconnect",
 	},
 	{
 		during:  allStart | natsFails,
@@ -118,6 +118,18 @@ var races = []race{
 		pattern: startsWith(`WARN cannot adjust the retention of scheduled ticks; retrying`),
 		atMost:  3,
 		reason:  "the request times out while slow servers create the streams",
+	},
+	{
+		during:  copyCrashes | machineStalls,
+		pattern: startsWith(`WARN member is unresponsive; its messages fail over`),
+		atMost:  3,
+		reason:  "an election can delay the proof of an exit, and a stalled node does not answer probes",
+	},
+	{
+		during:  copyCrashes,
+		pattern: startsWith(`([\w.-]+: )?WARN cannot (release the .*messages of a dead node|(scan for|move) orphaned messages)`),
+		atMost:  2,
+		reason:  "the recovery times out if the server of the dead node led a stream, and its election is repeated",
 	},
 
 	// Findings
