@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 func TestCommitThatTimesOutNamesTheLastRefusal(t *testing.T) {
@@ -39,6 +40,32 @@ func TestCommitThatTimesOutNamesTheLastRefusal(t *testing.T) {
 			if !errors.Is(r.Err, context.DeadlineExceeded) || !r.IsInDoubt || !strings.Contains(r.Err.Error(), "disk may be full") {
 				t.Errorf("Commit(isReplicated: %v) = %+v, want a timeout in doubt that mentions the disk", isReplicated, r)
 			}
+		}
+	})
+}
+
+// An embedded server recognizes a staged transaction by that message.
+func TestTransactionWithoutReplicasEndsAtTheBarrier(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		_, _, js := dialTestbed(t)
+		store := wire.Cluster("shop").StateBucket("accounts")
+		stream, err := js.CreateStream(t.Context(), jetstream.StreamConfig{
+			Name: store.Stream(), Subjects: []string{store.KeySubject(">")}, Storage: jetstream.MemoryStorage, AllowAtomicPublish: true,
+		})
+		must(t, err)
+		barrier, err := js.Conn().SubscribeSync(store.KeySubject(wire.BarrierKey))
+		must(t, err)
+
+		writes := []*nats.Msg{nats.NewMsg(store.KeySubject("ann")), nats.NewMsg(store.KeySubject("bob"))}
+		must(t, new(Committer).Commit(t.Context(), js, writes, false).Err)
+
+		if _, err := barrier.NextMsg(time.Second); err != nil {
+			t.Errorf("got %v, want a message to the barrier", err)
+		}
+		info, err := stream.Info(t.Context())
+		must(t, err)
+		if info.State.Msgs != 2 {
+			t.Errorf("got %d stored messages, want only the 2 writes", info.State.Msgs)
 		}
 	})
 }

@@ -17,19 +17,40 @@ import (
 // batchesName is the directory of a stream that holds its staged batches.
 const batchesName = "batches"
 
-// MeasureStagedTransactions returns the size of the staged batches of all state stores.
+// MeasureStagedTransactions returns the size of the staged transactions of all state stores. It omits the batches in which
+// independent updates share a sync, because those are unacknowledged, and any part of them may be stored.
 func (s *Store) MeasureStagedTransactions() (bytes int64) {
-	for _, stream := range Glob(s.root, streamsDir+"/*") {
-		if !wire.IsStateStream(filepath.Base(stream)) {
+	defer s.dropBuffers()
+	for _, dir := range Glob(s.root, streamsDir+"/*/"+batchesName+"/*") {
+		stream := filepath.Base(filepath.Dir(filepath.Dir(dir)))
+		batch := s.streamDir(stream + "/" + batchesName + "/" + filepath.Base(dir))
+		if !wire.IsStateStream(stream) || !batch.mayHoldTransaction() {
 			continue
 		}
-		for _, block := range Glob(stream, batchesName+"/*/msgs/*.blk") {
+
+		for _, block := range Glob(dir, "msgs/*.blk") {
 			if info, err := os.Stat(block); err == nil {
 				bytes += info.Size()
 			}
 		}
 	}
 	return bytes
+}
+
+// mayHoldTransaction reports whether a staged batch is unreadable, or has a message to the barrier. The message that commits a
+// transaction is one, and the server copies nothing into the stream before it has staged that.
+func (d blockDir) mayHoldTransaction() bool {
+	h, err := d.readHistory(streamIndex{})
+	if err != nil || !d.knowsFormat() {
+		return true
+	}
+
+	for subject := range h.subjects {
+		if bucket, _ := wire.BucketOf(subject); subject == bucket.KeySubject(wire.BarrierKey) {
+			return true
+		}
+	}
+	return false
 }
 
 // RemoveBatchConfigKeys lets nats-server open the staged batches after a change of the encryption key. It tries the old key
