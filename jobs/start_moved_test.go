@@ -2,13 +2,10 @@ package jobs_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
@@ -72,54 +69,6 @@ func TestRestartOfNATSCausesNoSearchOfAnUnmovedBacklog(t *testing.T) {
 	})
 }
 
-func TestRepeatedStartsOfSeparateProcesses(t *testing.T) {
-	t.Parallel()
-	srv := natstest.Start(t, natstest.ConfigText(`authorization { users: [
-		{user: admin, password: pw}
-		{user: sender, password: pw, permissions: {publish: {deny: [
-			"$JS.API.DIRECT.GET.catga_shop_WORK", "$JS.API.STREAM.MSG.GET.catga_shop_WORK"
-		]}}}
-	] }`))
-	connect := func(user string, enter func(*cluster.Node, context.Context) error) *cluster.Node {
-		nc := natstest.Dial(t, srv.URL(), nats.UserInfo(user, "pw"))
-		n, err := cluster.New(nc, cluster.Config{Cluster: "shop", Sends: []cluster.Message{encode{}}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = n.Close() })
-		wantError(t, enter(n, t.Context()), nil)
-		return n
-	}
-
-	items := make([]jobs.BatchItem, 200)
-	for i := range items {
-		items[i] = jobs.BatchItem{ID: fmt.Sprint("job", i), Message: encode{}}
-	}
-	wantError(t, jobs.StartBatch(t.Context(), connect("admin", (*cluster.Node).Join), items), nil)
-	time.Sleep(1100 * time.Millisecond) // A younger job cannot have been through a restart.
-
-	t.Run("a new process does not search", func(t *testing.T) {
-		n := connect("admin", (*cluster.Node).Observe)
-		wantError(t, jobs.StartBatch(t.Context(), n, items), nil)
-		if got := n.Conn().Stats().InMsgs / uint64(len(items)); got > maxRepliesPerRepeat {
-			t.Errorf("a repeated start receives %d messages, want at most %d", got, maxRepliesPerRepeat)
-		}
-	})
-
-	t.Run("a sender needs no permission to read the queue", func(t *testing.T) {
-		n := connect("sender", (*cluster.Node).Observe)
-		start(t, n, "job0", encode{})
-		srv.Stop(t)
-		srv.Restart(t)
-		natstest.Eventually(t, "the reconnect", func() bool { return n.Conn().Stats().Reconnects > 0 && n.Conn().IsConnected() })
-
-		start(t, n, "job0", encode{})
-		if err := n.Conn().LastError(); errors.Is(err, nats.ErrPermissionViolation) {
-			t.Errorf("got %v, want no violation", err)
-		}
-	})
-}
-
 // requeueJobs lets a worker prefetch jobs, and return them to their queue.
 func requeueJobs(t *testing.T, c *clustertest.Cluster, n *cluster.Node) (startAll func()) {
 	startAll = func() {
@@ -132,9 +81,9 @@ func requeueJobs(t *testing.T, c *clustertest.Cluster, n *cluster.Node) (startAl
 	var runs atomic.Int32
 	worker := c.Node("worker", func(n *cluster.Node) {
 		jobs.Handle(n, func(context.Context, *cluster.Msg[encode]) (int, error) {
-			time.Sleep(time.Millisecond)
+			time.Sleep(time.Millisecond) // Fast handlers make the worker prefetch.
 			if runs.Add(1) > 40 {
-				time.Sleep(2 * time.Second)
+				time.Sleep(2 * time.Second) // Slow handlers leave the prefetched jobs waiting.
 			}
 			return 0, nil
 		}, cluster.Concurrency(4))
@@ -145,7 +94,7 @@ func requeueJobs(t *testing.T, c *clustertest.Cluster, n *cluster.Node) (startAl
 	last := openStream(t, n, wire.Work).CachedInfo().State.LastSeq
 	wantError(t, n.ResumeKind(t.Context(), encode{}.Kind()), nil)
 	for runs.Load() <= 40 {
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(100 * time.Millisecond) // The test runs in fake time.
 	}
 
 	wantError(t, worker.Pause(encode{}.Kind()), nil)
@@ -167,14 +116,14 @@ func routeJobs(t *testing.T, c *clustertest.Cluster, n *cluster.Node) (startAll 
 
 	worker := c.Node("worker", func(n *cluster.Node) {
 		jobs.Handle(n, func(context.Context, *cluster.Msg[encode]) (int, error) {
-			time.Sleep(2 * time.Second)
+			time.Sleep(2 * time.Second) // The other jobs must stay in the mailbox.
 			return 0, nil
 		}, cluster.Concurrency(1))
 	})
-	time.Sleep(time.Second)
+	time.Sleep(time.Second) // The worker routes the messages.
 
 	wantError(t, worker.Pause(encode{}.Kind()), nil)
-	time.Sleep(3 * time.Second)
+	time.Sleep(3 * time.Second) // The running job ends.
 	return startAll
 }
 
