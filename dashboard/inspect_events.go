@@ -101,8 +101,11 @@ func keepNewest(all []Event) []Event {
 
 // key identifies an event across refreshes.
 func (e Event) key() string {
-	if e.What == "draining" { // its time changes with each refresh
+	switch e.What {
+	case "draining": // Its time changes with each refresh.
 		return "draining " + e.Node
+	case "lost": // A node can crash twice within a second.
+		return fmt.Sprint("lost ", e.Node, " ", e.At.UnixMilli())
 	}
 	return fmt.Sprint(e.What, " ", e.Node, " ", e.At.Unix())
 }
