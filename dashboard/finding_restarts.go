@@ -23,7 +23,7 @@ type restart struct {
 	cluster.Member
 	at       time.Time
 	age      time.Duration
-	isRemote bool // The node embeds no server.
+	isRemote bool // No server runs on the machine of the node.
 }
 
 func hasLeft(m cluster.Member) bool {
@@ -78,8 +78,8 @@ func isHandlerGone(r restart, f Finding) bool {
 	return r.State != cluster.Online && (r.Handles(f.Kind) || slices.ContainsFunc(r.Kinds, subscribes))
 }
 
-// mayIncludeServer reports whether a server can have restarted with the node. A separate server counts only if it has the
-// node's name, because both are then on one machine.
+// mayIncludeServer reports whether a server can have restarted with the node. A server with the node's name always can,
+// because containers on one machine have different addresses.
 func (r restart) mayIncludeServer(name string) bool {
 	return !r.isRemote || r.ID == name
 }

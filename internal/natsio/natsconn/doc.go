@@ -6,7 +6,7 @@
 //   - pool.go chooses the server and the address of each attempt, and custom.go does the latter for a custom dialer.
 //   - quorum.go decides when to leave a server that has no quorum, and move.go finds another one.
 //   - tokens.go tries two tokens during a rotation.
-//   - url.go validates URLs and hides their credentials.
+//   - url.go validates URLs and hides their credentials, and remote.go tells whether a server shares the machine.
 //   - capacity.go checks that the server accepts enough subscriptions, and hub.go multiplexes subjects over few of
 //     them.
 //   - log.go logs disconnects, reconnects and asynchronous errors.
