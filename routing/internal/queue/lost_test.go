@@ -326,7 +326,7 @@ func TestDeliveriesThatReachNoNodeCountOnceAgainstASuspect(t *testing.T) {
 	t.Parallel()
 	url := natstest.Start(t).URL()
 	var ran runs
-	join(t, url, "first", ran.kind()).Close()
+	_ = join(t, url, "first", ran.kind()).Close()
 
 	suspect := msgstore.Message{To: msgstore.Any, Kind: "k", ID: "healthy", Header: map[string][]string{msgstore.HeaderDeliveries: {"6"}}}
 	if err := open(t, url, config{Node: "sender"}).Send(t.Context(), suspect); err != nil {
