@@ -58,10 +58,19 @@ func (a *provisioner) planStreams(ctx context.Context, missing []jetstream.Strea
 		return plan{}, err
 	}
 
+	// A stream that somebody else has created meanwhile has no share, so its storage must not count as free.
 	if q.isLimited {
-		// A stream that another node has created meanwhile has no share, so its storage must not count as free.
 		if q, err = a.readQuota(ctx); err != nil {
 			return plan{}, err
+		}
+	}
+	if measured.isScarce {
+		again, err := a.measureServers(ctx, missing, q, measured.free)
+		if err != nil {
+			return plan{}, err
+		}
+		if again.isScarce {
+			measured = again
 		}
 	}
 	return makePlan(found, q, measured), nil
