@@ -143,6 +143,7 @@ func TestAcceptedWorkFinishesAfterAFullAccount(t *testing.T) {
 			a.Send(l.ctx(), cluster.Any(), task{Name: "delayed"}, cluster.After(8*time.Second)),
 		))
 
+		logs.takeAllSpace(l.ctx()) // On a busy machine, this can take longer than the outage.
 		outage, end := context.WithTimeout(l.Context(), 15*time.Second)
 		defer end()
 		var writer sync.WaitGroup
