@@ -82,11 +82,14 @@ func ServeIdentity(ctx context.Context, i *instance.Instance) {
 	<-ctx.Done()
 }
 
+// learnIdentity must not wait until the server follows a leader. An empty server does that only after most servers have
+// reported their terms, and it admits those that it does not dial only once it has an identity.
 func learnIdentity(ctx context.Context, i *instance.Instance, sys *nats.Conn, isChoosing bool) {
-	meta := i.Metadata()
-	if meta.Leader == "" {
+	if !i.KnowsOfLeader() {
 		return
 	}
+
+	meta := i.Metadata()
 	ctx, cancel := context.WithTimeout(ctx, identityTimeout)
 	defer cancel()
 	routed := i.CountServers()

@@ -142,6 +142,18 @@ func (g *VoteGuard) IsRecovering(group string) bool {
 	return g.restricts(group)
 }
 
+// IsLeaderReported reports whether a server has named a leader of the metadata, which the guarded one may not follow yet.
+func (g *VoteGuard) IsLeaderReported() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, r := range g.pending[natsimpl.MetaGroup] {
+		if r.Leader != "" {
+			return true
+		}
+	}
+	return false
+}
+
 // ListRecovered returns the groups of the server that are complete, although they may not be synced to disk.
 func (g *VoteGuard) ListRecovered() (groups []string) {
 	g.mu.Lock()

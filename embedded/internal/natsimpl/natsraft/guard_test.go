@@ -42,6 +42,22 @@ func countsVotes(g *VoteGuard, group string) bool {
 	return response.granted
 }
 
+func TestLeaderIsReportedBeforeItIsFollowed(t *testing.T) {
+	g := NewVoteGuard(nil)
+	g.Report(Groups{natsimpl.MetaGroup: follower("a", 2, 50)})
+	if g.IsLeaderReported() {
+		t.Error("a leader is reported, although no server has named one")
+	}
+
+	g.Report(Groups{natsimpl.MetaGroup: leader("a", 2, 50)})
+	if !g.IsLeaderReported() {
+		t.Error("the leader is not reported")
+	}
+	if g.follows(natsimpl.MetaGroup, 2) {
+		t.Error("the server follows the leader without the term of b")
+	}
+}
+
 func TestGuardOfAStream(t *testing.T) {
 	type replicas = []server.RaftzGroup
 	empty, emptyPeer, survivor := follower("me", 0, 0), follower("b", 0, 0), follower("a", 2, 50)
