@@ -152,6 +152,35 @@ func testUnconfirmedPause(t *testing.T, muteKind string) {
 	})
 }
 
+// The caller's view lags behind a node that has just joined. Without the feed of the members, it does so for seconds.
+func TestPauseKindReportsAMemberThatItsViewLacks(t *testing.T) {
+	withQueueLab(t, func(l *queueLab) {
+		ctx := l.Context()
+		l.startWorker("early")
+		js, err := jetstream.New(l.operator.Conn())
+		noError(l.T, err)
+
+		names := wire.Cluster(l.operator.Cluster())
+		members, err := js.Stream(ctx, names.Stream(wire.Members))
+		noError(l.T, err)
+		config := members.CachedInfo().Config
+		config.RePublish = nil
+		_, err = js.UpdateStream(ctx, config)
+		noError(l.T, err)
+
+		early, err := members.GetLastMsgForSubject(ctx, names.KeySubject(wire.Members, wire.MemberKey("early")))
+		noError(l.T, err)
+		record := strings.ReplaceAll(string(early.Data), "early", "late")
+		_, err = js.Publish(ctx, names.KeySubject(wire.Members, wire.MemberKey("late")), []byte(record))
+		noError(l.T, err)
+
+		err = l.operator.PauseKind(ctx, "chore")
+		if !errors.Is(err, cluster.ErrUnconfirmed) || !strings.HasSuffix(err.Error(), ": late") {
+			l.Errorf("got %v, want ErrUnconfirmed for late", err)
+		}
+	})
+}
+
 // A node misses the notice of a pause if its server has no routes at that moment.
 func TestPauseAppliesWithoutItsNotice(t *testing.T) {
 	withQueueLab(t, func(l *queueLab) {

@@ -34,7 +34,11 @@ func describeRecord(c schema.Change, h schema.Heartbeat) registrylink.Record {
 	isJoining := h.Token != "" && h.Token != m.Token
 	standing := m.DescribeStanding()
 	if isUnreadable || isJoining || m.IsRegistered() || standing.IsInDoubt() {
-		return registrylink.Record{IsPresent: true, IsInDoubt: standing.IsInDoubt()}
+		record := registrylink.Record{IsPresent: true, IsInDoubt: standing.IsInDoubt()}
+		if m.IsRegistered() {
+			record.Token = m.Token
+		}
+		return record
 	}
 
 	return registrylink.Record{

@@ -17,6 +17,8 @@ type Records interface {
 type Record struct {
 	// IsPresent means that a process with the ID may be a member. ReadRecord also sets it for a process that is joining.
 	IsPresent bool
+	// Token identifies the incarnation that is a member, or is empty if the record names none.
+	Token string
 	// IsInDoubt means that the process does not respond, so it may be declared dead soon.
 	IsInDoubt   bool
 	IsAnonymous bool
