@@ -15,6 +15,9 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
+// maxSurveys bounds the surveys of one plan, because the free storage of a busy account may never stop falling.
+const maxSurveys = 5
+
 // plan holds the sizes and the storage type of the missing streams.
 type plan struct {
 	quota
@@ -52,28 +55,51 @@ func (a *provisioner) planStreams(ctx context.Context, missing []jetstream.Strea
 	if !isScarce {
 		return plan{quota: q, sizes: planSizes(claims)}, nil
 	}
+	return a.planScarceStorage(ctx, missing, q, measured)
+}
 
-	found, err := a.surveyStreams(ctx, missing, q)
-	if err != nil {
-		return plan{}, err
-	}
-
-	// A stream that somebody else has created meanwhile has no share, so its storage must not count as free.
-	if q.isLimited {
-		if q, err = a.readQuota(ctx); err != nil {
-			return plan{}, err
-		}
-	}
-	if measured.isScarce {
-		again, err := a.measureServers(ctx, missing, q, measured.free)
+// planScarceStorage surveys the streams, and repeats that while the free storage falls. Otherwise a stream that somebody
+// else has created meanwhile would count twice, as missing and as taken, or not at all. The storage is always read after
+// the streams, so that a plan can only be too cautious.
+func (a *provisioner) planScarceStorage(
+	ctx context.Context, missing []jetstream.StreamConfig, q quota, measured measurement,
+) (plan, error) {
+	for round := 1; ; round++ {
+		found, err := a.surveyStreams(ctx, missing, q)
 		if err != nil {
 			return plan{}, err
 		}
-		if again.isScarce {
-			measured = again
+
+		freeInAccount, freeOnServers := q.free, measured.free
+		if q, measured, err = a.readStorageAgain(ctx, missing, q, measured); err != nil {
+			return plan{}, err
+		}
+
+		hasFallen := q.free < freeInAccount || measured.free < freeOnServers
+		if !hasFallen || round == maxSurveys {
+			return makePlan(found, q, measured), nil
 		}
 	}
-	return makePlan(found, q, measured), nil
+}
+
+// readStorageAgain brings the limits that are scarce up to date.
+func (a *provisioner) readStorageAgain(
+	ctx context.Context, missing []jetstream.StreamConfig, q quota, measured measurement,
+) (_ quota, _ measurement, err error) {
+	if q.isLimited {
+		if q, err = a.readQuota(ctx); err != nil {
+			return q, measured, err
+		}
+	}
+	if !measured.isScarce {
+		return q, measured, nil
+	}
+
+	again, err := a.measureServers(ctx, missing, q, measured.free)
+	if !again.isScarce {
+		return q, measured, err
+	}
+	return q, again, nil
 }
 
 // makePlan plans the streams under the limits of both the account and the servers.
