@@ -104,9 +104,21 @@ func checkGrown(t *testing.T, nc *nats.Conn, messages uint64) {
 		timers = read(timersStream).State
 		return timers.Subjects["t.due"] == seededTimers
 	})
+
+	var consumer *jetstream.ConsumerInfo
+	var lookupErr error
+	defer func() {
+		if t.Failed() {
+			t.Logf("the consumer is %+v, and its last lookup has returned %v", consumer, lookupErr)
+		}
+	}()
 	natstest.Eventually(t, "the consumer has its position", func() bool {
-		c, err := js.Consumer(within(t, time.Second), "S", "C")
-		return err == nil && c.CachedInfo().NumAckPending == 1 && c.CachedInfo().NumPending == messages-2
+		var c jetstream.Consumer
+		if c, lookupErr = js.Consumer(within(t, time.Second), "S", "C"); lookupErr != nil {
+			return false
+		}
+		consumer = c.CachedInfo()
+		return consumer.NumAckPending == 1 && consumer.NumPending == messages-2
 	})
 }
 
