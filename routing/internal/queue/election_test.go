@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -65,6 +66,7 @@ func TestConcurrentReleasesShareOneSubscription(t *testing.T) {
 		natstest.Eventually(t, "the message runs", func() bool { return ran.len() == 1 })
 
 		questions := must(q.NC.SubscribeSync(q.Subject(wire.Touch.Relative("WORK.*"))))
+		synctest.Wait() // The pullers subscribe in the background.
 		before := q.NC.NumSubscriptions()
 
 		var releases sync.WaitGroup
@@ -76,6 +78,7 @@ func TestConcurrentReleasesShareOneSubscription(t *testing.T) {
 			must(questions.NextMsg(time.Minute))
 		}
 
+		synctest.Wait()
 		if got := q.NC.NumSubscriptions() - before; got > 1 {
 			t.Errorf("ten releases have added %d subscriptions, want at most 1", got)
 		}
