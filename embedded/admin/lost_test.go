@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -36,15 +37,16 @@ func TestLostQuorumKeepsData(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for name, c := range map[string]struct{ replacements, removed []string }{
-		"empty servers":            {[]string{"m2", "m3"}, nil},
-		"forced with new names":    {[]string{"m4", "m5"}, []string{"m2", "m3"}},
-		"forced with one old name": {[]string{"m2", "m4"}, []string{"m3"}},
+	for name, c := range map[string]quorumRecovery{
+		"empty servers":            {replacements: []string{"m2", "m3"}},
+		"forced with new names":    {replacements: []string{"m4", "m5"}, removed: []string{"m2", "m3"}},
+		"forced with one old name": {replacements: []string{"m2", "m4"}, removed: []string{"m3"}},
+		"forced without a leader":  {replacements: []string{"m2", "m4"}, removed: []string{"m3"}, awaitsStepDown: true},
 	} {
 		for range *clusters {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				recoverQuorum(t, c.replacements, c.removed)
+				recoverQuorum(t, c)
 			})
 		}
 	}
@@ -60,7 +62,14 @@ func TestLostQuorumKeepsData(t *testing.T) {
 	}
 }
 
-func recoverQuorum(t *testing.T, replacements, removed []string) {
+// quorumRecovery is a way to replace m2 and m3.
+type quorumRecovery struct {
+	replacements   []string
+	removed        []string
+	awaitsStepDown bool // Otherwise, the survivor may still lead the metadata.
+}
+
+func recoverQuorum(t *testing.T, c quorumRecovery) {
 	cfgs, servers := startCluster(t)
 	survivor := servers[0]
 	appendToStreams(t, survivor, 1)
@@ -78,9 +87,15 @@ func recoverQuorum(t *testing.T, replacements, removed []string) {
 		t.Fatal(err)
 	}
 	time.Sleep(12 * time.Second) // A leader without a quorum steps down after 10 s at the earliest.
+	if c.awaitsStepDown {
+		natstest.Eventually(t, "the cluster has no leader", func() bool {
+			peers, err := Peers(ctx, survivor)
+			return err == nil && !slices.ContainsFunc(peers, func(p Peer) bool { return p.Leader })
+		})
+	}
 
 	for i := 1; i < len(servers); i++ {
-		cfgs[i].Name = replacements[i-1]
+		cfgs[i].Name = c.replacements[i-1]
 		cfgs[i].SyncEvery = time.Minute // Its votes are faster than those of the survivor.
 		both.Go(func() {
 			if servers[i], errs[i] = embedded.Start(ctx, cfgs[i]); errs[i] == nil {
@@ -88,9 +103,9 @@ func recoverQuorum(t *testing.T, replacements, removed []string) {
 			}
 		})
 	}
-	if len(removed) > 0 {
+	if len(c.removed) > 0 {
 		time.Sleep(5 * time.Second) // The replacements connect, and try to elect a leader.
-		errs[0] = ForceQuorum(ctx, survivor, removed...)
+		errs[0] = ForceQuorum(ctx, survivor, c.removed...)
 	}
 	both.Wait()
 	if err := errors.Join(errs...); err != nil {

@@ -66,7 +66,7 @@ func (rs reports) findFloor(isRemoved func(id string) bool) floor {
 		if r.PIndex > 0 { // An empty log may have been lost too, together with its term.
 			witnesses++
 		}
-		f.minTerm = max(f.minTerm, r.Term)
+		f.minTerm = max(f.minTerm, r.Term, r.PTerm)
 	}
 	f.position = endOf(best)
 
@@ -80,7 +80,7 @@ func (rs reports) findFloor(isRemoved func(id string) bool) floor {
 	// Before its first election, the group of the metadata has a size, but does not know its peers.
 	knowsPeers := isLeader(best) || len(rs) >= max(best.Size, 1)
 	haveAllReported := knowsPeers && len(silent) == 0
-	f.isTermKnown = haveAllReported || witnesses >= countRequiredWitnesses(best)
+	f.isTermKnown = haveAllReported || witnesses >= countRequiredWitnesses(best) || isElectedAfterLoss(best)
 	f.hasLeader = isLeader(best) && f.admitsLeader(best.PTerm)
 	if !f.hasLeader {
 		f.missing = silent
@@ -93,6 +93,10 @@ func (rs reports) findFloor(isRemoved func(id string) bool) floor {
 func countRequiredWitnesses(r server.RaftzGroup) int {
 	return max(min(r.Size-r.Size/2, r.QuorumNeeded), 1)
 }
+
+// isElectedAfterLoss reports whether a leader has begun its campaign after its first report. Its voters then remember their
+// terms, unless an operator has forced the quorum. A forced quorum can keep its size, so that no report shows it.
+func isElectedAfterLoss(r server.RaftzGroup) bool { return isLeader(r) && r.PTerm > r.Term }
 
 // outranks prefers a leader to the followers in its term, whose reports can be more recent.
 func outranks(a, b server.RaftzGroup) bool {

@@ -197,6 +197,8 @@ func TestGuardFollowsOnlyAConfirmedLeader(t *testing.T) {
 		"a later campaign":           {reports: replicas{head, follower("b", 2, 50), withTerm(follower("b", 2, 50), 9)}, want: true},
 		"its own partial log":        {reports: replicas{head, follower("me", 2, 10)}, want: true},
 		"a forced quorum":            {reports: replicas{forced}, want: true},
+		"an election after the loss": {reports: replicas{follower("a", 1, 49), head}, want: true},
+		"a campaign before the loss": {reports: replicas{withTerm(follower("a", 1, 49), 2), head}},
 		"a new group":                {reports: replicas{follower("a", 0, 0), follower("b", 0, 0), follower("me", 0, 0)}, want: true},
 		"unknown peers":              {reports: replicas{withoutPeers}},
 		"three of five": {
