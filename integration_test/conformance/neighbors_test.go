@@ -95,13 +95,14 @@ func TestLargeBacklogWaitsInOrder(t *testing.T) {
 func TestWaitingThroughRestartsMakesNoDeadLetter(t *testing.T) {
 	natstest.Heavy(t)
 	forMailAndBroadcasts(t, func(l *lab, p path) {
+		const restarts = 20
 		n := l.startWithNeighbors(p, succeed)
 		l.must(l.client().PauseKind(l.ctx, p.kind))
 		l.send(p, numbered(60)...)
-		for restart := range 11 {
+		for restart := range restarts {
 			pass(4 * time.Second)
 			l.must(n.Leave(l.ctx))
-			if restart == 10 {
+			if restart == restarts-1 {
 				pass(time.Millisecond) // The client learns that the node has left.
 				l.must(l.client().ResumeKind(l.ctx, p.kind))
 			}
