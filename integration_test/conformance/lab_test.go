@@ -38,6 +38,7 @@ type lab struct {
 type node struct {
 	*cluster.Node
 	killed chan struct{}
+	cutOff chan struct{} // closed after killed, once the connection is closed too
 	kill   func()
 }
 
@@ -78,12 +79,13 @@ func (l *lab) newNode(id string) *node {
 	l.must(err)
 	cfg := l.config
 	cfg.Node = id
-	n := &node{killed: make(chan struct{})}
+	n := &node{killed: make(chan struct{}), cutOff: make(chan struct{})}
 	n.Node, err = cluster.New(nc, cfg)
 	l.must(err)
 	n.kill = sync.OnceFunc(func() {
 		close(n.killed)
 		nc.Close()
+		close(n.cutOff)
 	})
 	l.t.Cleanup(n.stop)
 	return n
@@ -136,6 +138,7 @@ func (l *lab) startAll(id string, all []path, s script, opts ...cluster.HandleOp
 func (l *lab) record(n *node, s script) handler {
 	return func(ctx context.Context, name string, attempt int) error {
 		if n.isKilled() {
+			<-n.cutOff // A dead process stores no failure.
 			return context.Canceled
 		}
 		r := &run{name: name, attempt: attempt, node: n, start: time.Now()}
