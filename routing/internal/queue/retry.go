@@ -42,6 +42,7 @@ func (q *Queue) retryInPlace(m *message, failures int, delay time.Duration) {
 		m.Failures = failures
 		m.isRetriedHere = true
 		m.Deliveries = 1 // Only consecutive crashes count.
+		m.Redeliveries = 0
 		q.handleMessage(m)
 	}
 }
