@@ -23,7 +23,12 @@ import (
 
 // blockStream holds the lock that nats-server holds while it writes to the Raft log of the stream S.
 func blockStream(t *testing.T, s *Server) (resume func()) {
-	group := must(s.inst.ListStreams(server.JSzOptions{RaftGroups: true}))["S"].RaftGroup
+	var group string
+	natstest.Eventually(t, "the server has started its replica", func() bool {
+		group = must(s.inst.ListStreams(server.JSzOptions{RaftGroups: true}))["S"].RaftGroup
+		return group != ""
+	})
+
 	fields := reflect.ValueOf(s.inst.NATS).Elem()
 	mu := (*sync.RWMutex)(fields.FieldByName("rnMu").Addr().UnsafePointer())
 	mu.RLock()
