@@ -94,8 +94,9 @@ func countRequiredWitnesses(r server.RaftzGroup) int {
 	return max(min(r.Size-r.Size/2, r.QuorumNeeded), 1)
 }
 
-// isElectedAfterLoss reports whether a leader has begun its campaign after its first report. Its voters then remember their
-// terms, unless an operator has forced the quorum. A forced quorum can keep its size, so that no report shows it.
+// isElectedAfterLoss reports whether a leader began its campaign after its first report, and thus after the log was lost. It
+// then has the votes of a majority that remembers its terms, or of a quorum that an operator has forced. Nothing else in the
+// reports reveals a forced quorum that has kept its size.
 func isElectedAfterLoss(r server.RaftzGroup) bool { return isLeader(r) && r.PTerm > r.Term }
 
 // outranks prefers a leader to the followers in its term, whose reports can be more recent.
