@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,11 +44,9 @@ func Main(m *testing.M, after ...func()) {
 	os.Exit(code)
 }
 
-// listServerLeaks returns the goroutines that nats-server 2.14 leaves behind if a clustered server is stopped while it starts.
+// listServerLeaks returns the goroutines that nats-server leaves behind if it is stopped while it creates a Raft group:
+// it never closes the log of that group. A server that a test has not stopped has many other goroutines.
 func listServerLeaks() []goleak.Option {
-	if !strings.HasPrefix(server.VERSION, "2.14.") {
-		return nil
-	}
 	return []goleak.Option{
 		goleak.IgnoreTopFunction("github.com/nats-io/nats-server/v2/server.(*fileStore).flushStreamStateLoop"),
 		goleak.IgnoreTopFunction("github.com/nats-io/nats-server/v2/server/ats.Register.func1"),
