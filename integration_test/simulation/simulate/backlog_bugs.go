@@ -1,6 +1,6 @@
 package main
 
-// backlogBugs show only while a backlog of short handlers drains.
+// backlogBugs show only while a backlog waits, or drains through short handlers.
 var backlogBugs = []bug{
 	{
 		name: "surplus-kept", feature: "work queues", features: "only,start,any,nodes,backlog",
@@ -16,6 +16,11 @@ var backlogBugs = []bug{
 		name: "kinds-share-mailbox", feature: "work queues", features: "only,send,any,paused-mail",
 		under: "routing/internal/queue", function: "puller.lineOf",
 		new: "if $on { return nil }",
+	},
+	{
+		name: "suspect-in-overflow", feature: "work queues", program: "paused-through-restarts",
+		under: "routing/internal/queue", function: "puller.divertToOverflow",
+		old: "if delivery.IsSuspect(e.StoredCrashes()) {", new: "if delivery.IsSuspect(e.StoredCrashes()) && !$on {",
 	},
 	{
 		name: "batch-omits-message", feature: "jobs", features: "only,start,any,backlog",
