@@ -30,6 +30,22 @@ func TestLogKeepsWhatDiffers(t *testing.T) {
 	}
 }
 
+func TestRouteErrorIsNoNewError(t *testing.T) {
+	log := slog.New(slog.DiscardHandler)
+	l := New(log, log, nil)
+
+	l.Errorf("Error trying to connect to route (attempt %v): %v", 1, "connection refused")
+	l.Errorf("127.0.0.1:6222 - rid:7 - authentication error")
+	if l.HasNewError.Load() {
+		t.Error("an error of a route calls for a health check")
+	}
+
+	l.Errorf("Critical write error: %v", "no space left on device")
+	if !l.HasNewError.Load() {
+		t.Error("a failed write calls for no health check")
+	}
+}
+
 func TestLevelsOfServerMessages(t *testing.T) {
 	for text, want := range map[string]slog.Level{
 		"Metalayer blocking snapshot starting":                               NoticeLevel,
