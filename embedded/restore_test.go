@@ -1,8 +1,10 @@
 package embedded
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -231,6 +233,26 @@ func TestRestoreFromNeverRollsBack(t *testing.T) {
 		if id := s.inst.Gate.Identity().ClusterID; id == identity || id == "" || id != servers[0].inst.Gate.Identity().ClusterID {
 			t.Errorf("%s has the identity %q, which was %q before the restore", s.Name(), id, identity)
 		}
+	}
+}
+
+// A warning precedes the next survey of the servers, so that survey begins with a canceled context.
+func TestCanceledRestoreCountsTheServersThatAreUp(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithCancel(within(t, time.Minute))
+	defer cancel()
+
+	cfg := configs(t, 3)[0]
+	cfg.RestoreFrom = t.TempDir()
+	cfg.Log = slog.New(slog.NewTextHandler(logFunc(func(line string) {
+		if strings.Contains(line, "servers are up") {
+			cancel()
+		}
+	}), nil))
+
+	_, err := Start(ctx, cfg)
+	if !errors.Is(err, ErrNotReady) || !strings.Contains(err.Error(), "1 of 3 servers are up") {
+		t.Errorf("got %v, want an error that counts this server", err)
 	}
 }
 

@@ -105,7 +105,7 @@ func (g *staged) copyFrom(ctx context.Context, source restore.Source) error {
 
 func (g *staged) awaitTurnAsSource(ctx context.Context) (survey, error) {
 	for {
-		peers := surveyPeers(ctx, g.inst, g.sys)
+		peers := g.survey(ctx)
 		reason, err := judgeAsSource(peers, g.inst.Spec.Servers)
 		if err != nil {
 			return nil, g.refuse(ctx, err)

@@ -44,7 +44,7 @@ func Receive(ctx context.Context, cfg Config) (err error) {
 
 // advance surveys the servers, and takes the next step.
 func (r *receiver) advance(ctx context.Context) (isDone bool, _ error) {
-	peers := surveyPeers(ctx, r.inst, r.sys)
+	peers := r.survey(ctx)
 	v, err := judgeAsReceiver(peers, r.inst.Spec.Servers, r.inst.Dir.IsRestored())
 	if v.action == actionListBackups {
 		r.collectInventories(ctx, peers)

@@ -94,6 +94,7 @@ func findSetAside(d *datadir.Dir) string {
 
 // collectInventories adds the inventories of the receivers to a survey.
 func (r *receiver) collectInventories(ctx context.Context, peers survey) {
+	ctx = context.WithoutCancel(ctx) // A canceled start must not report a server as silent.
 	reports := monitor.Collect[inventory](ctx, r.sys, wire.RestoreInventory, nil, len(peers.withRole(roleReceiver)))
 	for _, report := range reports {
 		for i := range peers {

@@ -35,6 +35,11 @@ func surveyPeers(ctx context.Context, i *instance.Instance, sys *nats.Conn) (pee
 	return peers
 }
 
+// survey is surveyPeers, but also finishes if ctx is done, because the error of a canceled start counts the servers that are up.
+func (g *staged) survey(ctx context.Context) survey {
+	return surveyPeers(context.WithoutCancel(ctx), g.inst, g.sys)
+}
+
 // checkHealth describes a server that is absent or unhealthy, or returns "".
 func (g *staged) checkHealth(ctx context.Context) string {
 	servers := g.inst.Spec.Servers
