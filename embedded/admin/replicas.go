@@ -21,10 +21,12 @@ const replicaPollInterval = 200 * time.Millisecond
 //
 // The leader of a stream cannot tell: it reports a replica as current once that has the latest messages. The replica
 // fetches older messages afterwards, and they are lost if the leader's disk fails first. This function therefore asks
-// every server what it stores and whether it is healthy.
+// every server what it stores and whether it is healthy. Health alone would not do, because a replica may not know yet
+// that it is behind, and an empty one passes the check while its stream is new.
 func awaitCompleteReplicas(ctx context.Context, sys *nats.Conn) error {
+	ends := streamEnds{}
 	for {
-		missing, err := checkReplicas(ctx, sys)
+		missing, err := checkReplicas(ctx, sys, ends)
 		if missing == "" {
 			return err
 		}
@@ -38,12 +40,12 @@ func awaitCompleteReplicas(ctx context.Context, sys *nats.Conn) error {
 }
 
 // checkReplicas describes what is incomplete at the moment, or returns "". It returns an error instead if waiting cannot help.
-func checkReplicas(ctx context.Context, sys *nats.Conn) (missing string, _ error) {
+func checkReplicas(ctx context.Context, sys *nats.Conn, ends streamEnds) (missing string, _ error) {
 	s, err := surveyServers(ctx, sys, server.JSzOptions{Streams: true, Consumer: true, Config: true})
 	if err != nil {
 		return err.Error(), nil
 	}
-	if missing := describeIncomplete(s.kept); missing != "" {
+	if missing := describeIncomplete(s.kept, ends); missing != "" {
 		return missing, nil
 	}
 	switch misfit := s.describeMisfit(); {
@@ -76,23 +78,37 @@ type raftGroup struct {
 	name     string
 	replicas int                            // as configured
 	views    map[string]*server.ClusterInfo // by server
+	lastSeqs map[string]uint64              // by server, and 0 for a consumer
 }
 
-// describeIncomplete lists the streams and consumers that have too few replicas or are being moved to other servers.
-// kept holds the report of each server.
-func describeIncomplete(kept map[string]server.JSInfo) string {
+// streamEnds holds the sequence number that the replicas of each stream must reach. It is the first one that a leader has
+// reported, because the followers of a busy stream are always behind the latest.
+type streamEnds map[string]uint64
+
+// record takes the last sequence number of a leader, and returns the end. That only falls, as when a stream is replaced.
+func (e streamEnds) record(stream string, lastSeq uint64) uint64 {
+	if end, isKnown := e[stream]; !isKnown || lastSeq < end {
+		e[stream] = lastSeq
+	}
+	return e[stream]
+}
+
+// describeIncomplete lists the streams and consumers that have too few replicas, lack messages or are being moved to other
+// servers. kept holds the report of each server.
+func describeIncomplete(kept map[string]server.JSInfo, ends streamEnds) string {
 	groups := map[string]*raftGroup{}
-	add := func(by, name string, replicas int, info *server.ClusterInfo) {
+	add := func(by, name string, replicas int, info *server.ClusterInfo, lastSeq uint64) {
 		if info == nil {
 			return
 		}
 		g := groups[name]
 		if g == nil {
-			g = &raftGroup{name: name, views: map[string]*server.ClusterInfo{}}
+			g = &raftGroup{name: name, views: map[string]*server.ClusterInfo{}, lastSeqs: map[string]uint64{}}
 			groups[name] = g
 		}
 		g.replicas = max(g.replicas, replicas)
 		g.views[by] = info
+		g.lastSeqs[by] = lastSeq
 	}
 	for by, info := range kept {
 		for _, account := range info.AccountDetails {
@@ -104,11 +120,11 @@ func describeIncomplete(kept map[string]server.JSInfo) string {
 				if account.Name != server.DEFAULT_GLOBAL_ACCOUNT {
 					stream += " of account " + account.Name
 				}
-				add(by, stream, s.Config.Replicas, s.Cluster)
+				add(by, stream, s.Config.Replicas, s.Cluster, s.State.LastSeq)
 				for _, c := range s.Consumer {
 					if c.Config != nil {
 						add(by, fmt.Sprintf("consumer %s of %s", c.Name, stream),
-							consumerReplicas(c.Config, s.Config), c.Cluster)
+							consumerReplicas(c.Config, s.Config), c.Cluster, 0)
 					}
 				}
 			}
@@ -116,7 +132,7 @@ func describeIncomplete(kept map[string]server.JSInfo) string {
 	}
 	var missing []string
 	for _, g := range groups {
-		if text := g.describeShortfall(len(kept)); text != "" {
+		if text := g.describeShortfall(len(kept), ends); text != "" {
 			missing = append(missing, text)
 		}
 	}
@@ -129,7 +145,7 @@ func describeIncomplete(kept map[string]server.JSInfo) string {
 }
 
 // describeShortfall returns what the group lacks in a cluster with that many online servers, or "".
-func (g *raftGroup) describeShortfall(servers int) string {
+func (g *raftGroup) describeShortfall(servers int, ends streamEnds) string {
 	var leader *server.ClusterInfo
 	for by, info := range g.views {
 		if info.Leader == by {
@@ -151,6 +167,13 @@ func (g *raftGroup) describeShortfall(servers int) string {
 		return fmt.Sprintf("%s has %d of %d replicas", g.name, have, want)
 	case leader.Desired != nil:
 		return g.name + " is being copied"
+	}
+
+	end := ends.record(g.name, g.lastSeqs[leader.Leader])
+	for _, r := range leader.Replicas {
+		if lastSeq, hasReported := g.lastSeqs[r.Name]; hasReported && lastSeq < end {
+			return fmt.Sprintf("%s lacks messages on %s", g.name, r.Name)
+		}
 	}
 	return ""
 }

@@ -51,7 +51,7 @@ func TestIncomplete(t *testing.T) {
 		{"a consumer without a leader", kept(3, full, views{"a": led("", "a")}), "consumer c of stream S has no leader"},
 		{"a consumer with fewer replicas", kept(3, full, views{"a": led("a", "b"), "b": led("a", "a")}), "consumer c of stream S has 2 of 3 replicas"},
 	} {
-		if got := describeIncomplete(c.kept); got != c.want {
+		if got := describeIncomplete(c.kept, streamEnds{}); got != c.want {
 			t.Errorf("%s: %q instead of %q", c.name, got, c.want)
 		}
 	}
@@ -60,9 +60,40 @@ func TestIncomplete(t *testing.T) {
 	for i := range 5 {
 		many.Streams = append(many.Streams, server.StreamDetail{Name: fmt.Sprint("S", i), Cluster: led(""), Config: &server.StreamConfig{Replicas: 3}})
 	}
-	got := describeIncomplete(map[string]server.JSInfo{"a": {AccountDetails: []*server.AccountDetail{&many}}})
+	got := describeIncomplete(map[string]server.JSInfo{"a": {AccountDetails: []*server.AccountDetail{&many}}}, streamEnds{})
 	if !strings.HasPrefix(got, "stream S0 of account other has no leader, ") || !strings.HasSuffix(got, ", and 2 more") {
 		t.Errorf("%q", got)
+	}
+}
+
+func TestReplicasMustReachTheEndOfTheirLeader(t *testing.T) {
+	const lacking = "stream S lacks messages on c"
+	ends := streamEnds{}
+	for _, survey := range []struct {
+		name     string
+		lastSeqs map[string]uint64
+		want     string
+	}{
+		{"a replica is empty", map[string]uint64{"a": 5, "b": 5, "c": 0}, lacking},
+		{"it is catching up", map[string]uint64{"a": 9, "b": 9, "c": 4}, lacking},
+		{"it lacks only later messages", map[string]uint64{"a": 20, "b": 19, "c": 5}, ""},
+		{"the stream was replaced", map[string]uint64{"a": 2, "b": 2, "c": 1}, lacking},
+		{"the replacement is complete", map[string]uint64{"a": 2, "b": 2, "c": 2}, ""},
+	} {
+		kept := map[string]server.JSInfo{}
+		for by, lastSeq := range survey.lastSeqs {
+			s := server.StreamDetail{
+				Name:    "S",
+				Config:  &server.StreamConfig{Replicas: 3},
+				State:   server.StreamState{LastSeq: lastSeq},
+				Cluster: &server.ClusterInfo{Leader: "a", Replicas: []*server.PeerInfo{{Name: "b"}, {Name: "c"}}},
+			}
+			kept[by] = server.JSInfo{AccountDetails: []*server.AccountDetail{{Name: "$G", Streams: []server.StreamDetail{s}}}}
+		}
+
+		if got := describeIncomplete(kept, ends); got != survey.want {
+			t.Errorf("%s: %q instead of %q", survey.name, got, survey.want)
+		}
 	}
 }
 
