@@ -41,6 +41,15 @@ func isTransient(err error) bool {
 	return errors.Is(err, natsio.ErrNoAnswer)
 }
 
+// suggestsLoadingAccount reports whether a server that is still loading the account can have caused an error. Only a user
+// with a JWT doubts "no responders", so that others learn at once that their server lacks JetStream.
+func suggestsLoadingAccount(err error, hasJWT bool) bool {
+	if errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount) {
+		return true
+	}
+	return hasJWT && errors.Is(err, natsio.ErrNoJetStream)
+}
+
 // cannotReserve reports whether a stream could not be created or enlarged because the account or the servers have less
 // free space than it reserves.
 func cannotReserve(err error) bool {
