@@ -13,7 +13,7 @@ import (
 	"github.com/catga/catga-go/state"
 )
 
-func TestCanceledUpdatesDoNotWaitForTheirGroup(t *testing.T) {
+func TestCanceledUpdatesReturnImmediately(t *testing.T) {
 	clustertest.FakeTime(t, func(t *testing.T) {
 		c := clustertest.New(t)
 		s, err := state.Open[int](t.Context(), c.Node("a", nil), "accounts")
@@ -21,7 +21,7 @@ func TestCanceledUpdatesDoNotWaitForTheirGroup(t *testing.T) {
 		noError(t, increment(t, s, "first"))
 
 		ctx, cancel := context.WithCancel(t.Context())
-		errs := make([]error, 200) // So many writes form a group.
+		errs := make([]error, 200)
 		mayWrite := make(chan struct{})
 		var updating sync.WaitGroup
 		for i := range errs {

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/state"
 )
@@ -178,7 +179,6 @@ func TestSplitTransactionIsNeitherAcceptedNorRefused(t *testing.T) {
 	contains(t, commitErr, "only a part")
 }
 
-// So many updates share their syncs in a batch, which must not hide the outcome of each.
 func TestConcurrentUpdatesFillAnAccount(t *testing.T) {
 	nc := natstest.Dial(t, natstest.Start(t, natstest.ConfigText(`
 		jetstream {sync_interval: always}
@@ -223,6 +223,39 @@ func TestConcurrentUpdatesFillAnAccount(t *testing.T) {
 		case errors.Is(err, cluster.ErrUnknown) && len(got) <= len(value): // A busy disk can cause a timeout.
 		default:
 			t.Errorf("Update(%q) = %v and has stored %d bytes, want the value once, or ErrFull and none", key, err, len(got))
+		}
+	}
+}
+
+// The headers of a batch would stay in each value, and a power failure during one can destroy the values that it replaces.
+func TestConcurrentUpdatesShareNoBatch(t *testing.T) {
+	natstest.Scenario(t)
+	const callers, rounds = 256, 4
+	nc := natstest.Dial(t, natstest.Start(t, natstest.ConfigText(`jetstream {sync_interval: always}`)).URL())
+	s, err := open[int](t, nc, cluster.Config{})
+	noError(t, err)
+
+	var running sync.WaitGroup
+	for caller := range callers {
+		running.Go(func() {
+			for round := range rounds {
+				_ = increment(t, s, fmt.Sprint(caller, ".", round)) // A busy disk can cause a timeout.
+			}
+		})
+	}
+	running.Wait()
+
+	_, stream := streamOf(t, nc)
+	info, err := stream.Info(t.Context())
+	noError(t, err)
+	if info.State.Msgs == 0 {
+		t.Fatal("got no stored values, want some")
+	}
+	for seq := info.State.FirstSeq; seq <= info.State.LastSeq; seq++ {
+		m, err := stream.GetMsg(t.Context(), seq)
+		noError(t, err)
+		if write.IsFromBatch(m.Header) {
+			t.Fatalf("%s has the headers %v, want none of a batch", m.Subject, m.Header)
 		}
 	}
 }

@@ -40,15 +40,8 @@ type GroupPolicy struct {
 	Busy       int  // the number of individual requests in flight from which further ones queue up
 	MinSize    int  // the size from which a group is worth its cost
 	MayLinger  bool // whether this request may be delayed until more have arrived
-	MayAbandon bool // whether the caller may give up while its group is in flight
+	MayAbandon bool // whether the caller may give up while its group is in flight, which is safe only for a read
 }
-
-// AbandonedError is the context error of a caller that has given up while its group was in flight. The group may have
-// carried out the request.
-type AbandonedError struct{ error }
-
-// Unwrap returns the context error.
-func (e AbandonedError) Unwrap() error { return e.error }
 
 // runningGroup is a group whose sender has not returned. The lock of its Grouper guards it.
 type runningGroup struct {
@@ -75,9 +68,6 @@ type GroupedRequest[In, Out any] struct {
 	Lost     error // why it is unknown whether a group has carried out the request
 }
 
-// IsAbandoned reports whether the caller has given up. See [GroupPolicy.MayAbandon].
-func (r *GroupedRequest[In, Out]) IsAbandoned() bool { return r.isAbandoned.Load() }
-
 // GroupSender sends a group, sets the answers, and returns how long to send no further group. Many callers depend on it, so
 // its context is canceled only once all have abandoned it, and it needs a timeout.
 type GroupSender[In, Out any] func(context.Context, []*GroupedRequest[In, Out]) (pause time.Duration)
@@ -102,7 +92,7 @@ func (g *Grouper[In, Out]) Send(
 		switch {
 		case !g.withdraw(r):
 			if !g.awaitDispatched(r, ready) {
-				return out, AbandonedError{outcome.Ended(ctx)}
+				return out, outcome.Ended(ctx)
 			}
 		case ctx.Err() != nil:
 			return out, outcome.Ended(ctx)
@@ -171,7 +161,7 @@ func (g *Grouper[In, Out]) awaitDispatched(r *GroupedRequest[In, Out], ready <-c
 	if hasOtherCallers := g.abandon(r); !hasOtherCallers {
 		<-ready // The group has finished or is canceled, and must not outlive its last caller.
 	}
-	return !r.IsAbandoned()
+	return !r.isAbandoned.Load()
 }
 
 // awaitClose reports whether c is closed before ctx is done and the timeout has passed.
@@ -225,7 +215,7 @@ func (g *Grouper[In, Out]) dispatchQueue() (alone []*GroupedRequest[In, Out]) {
 // countIndividual counts the requests that Send is about to send alone. The caller must hold the lock.
 func (g *Grouper[In, Out]) countIndividual(requests []*GroupedRequest[In, Out]) {
 	for _, r := range requests {
-		if r.isAwaited && !r.Answered && !r.IsAbandoned() {
+		if r.isAwaited && !r.Answered && !r.isAbandoned.Load() {
 			g.individual++
 		}
 	}
