@@ -114,6 +114,9 @@ func recordManagementRoutes(t *testing.T, facts releasetest.Facts) {
 		"GET /api/v1/jobs?waits_for=any", "GET /api/v1/job?id=booked", "GET /api/v1/job?id=undoing", "GET /api/v1/job?id=undone",
 		"GET /api/v1/findings", "GET /api/v1/jobs?status=undoing", "GET /api/v1/owners",
 		"GET /api/v1/presence", "GET /api/v1/presence/users?prefix=a&limit=1", "GET /readonly/api/v1/presence/users",
+		"GET /api/v1/schedules", "GET /api/v1/owners/task?spread=scrape&key=site", "GET /api/v1/stores",
+		"GET /api/v1/stores/accounts?prefix=a", "GET /readonly/api/v1/stores", "GET /readonly/api/v1/stores/accounts",
+		"GET /api/v1/stores/nothing",
 
 		"GET /api/v1/job?id=nothing", "GET /readonly/api/v1/job?id=done", "GET /api/v1/jobs?nonsense=1",
 		"GET /readonly/api/v1/queued?key=k", "GET /api/v1/dead/999", `POST /api/v1/job/retry {"id":"done"}`,
@@ -134,6 +137,7 @@ func recordManagementRoutes(t *testing.T, facts releasetest.Facts) {
 		`POST /api/v1/groups/skip {"group":"billing","to":"end","subscriptions":["paid"]}`,
 		`POST /api/v1/schedules/trigger {"name":"daily"}`, `POST /api/v1/streams/dead {"max_age_ms":3600000000,"force":true}`,
 		`POST /api/v1/kinds/render/pause {"persistent":true}`, `POST /api/v1/kinds/parked/resume {"persistent":true}`,
+		`POST /api/v1/schedules/pause {"name":"daily"}`, `POST /api/v1/schedules/resume {"name":"daily"}`,
 	} {
 		if err := recordResponse(t.Context(), facts, srv, request, strings.NewReplacer(placeholders...)); err != nil {
 			t.Errorf("%s: %v", request, err)

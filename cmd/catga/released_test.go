@@ -36,7 +36,8 @@ func TestReleasedCommandsAndFlags(t *testing.T) {
 		"limits,topics,topics ls,topics read,state,state ls,state get,queue,queue ls,queue show,queue run,queue drop,"+
 		"queue purge,groups,groups ls,groups rewind,groups skip,schedules,schedules ls,schedules trigger,streams,"+
 		"streams ls,streams set,streams upgrade,jobs,jobs ls,jobs show,jobs retry,jobs cancel,jobs delete,jobs signal,"+
-		"publish,version,jobs count,jobs push,queue dead-letter,jobs skip-undo,retire,servers,presence", ",") {
+		"publish,version,jobs count,jobs push,queue dead-letter,jobs skip-undo,retire,servers,presence,"+
+		"schedules pause,schedules resume,schedules rm", ",") {
 		help, _ := runToEnd(t, natstest.Command(t.Context(), append(strings.Fields(command), "--help")...))
 		if _, usage, _ := strings.Cut(string(help), "Usage:\n"); strings.HasPrefix(usage, "  catga "+command) {
 			facts.Add("%s", command)
@@ -168,6 +169,8 @@ func TestReleasedOutputAndExitCodes(t *testing.T) {
 		"publish paid {} --key k --id one", "send render {} --lane org", "groups rewind billing --to beginning --yes",
 		"groups skip billing paid --to end --yes", "schedules trigger daily", "streams set dead --max-age 1000h",
 		"streams upgrade", "pause render --persistent", "resume parked --persistent")
+	record("managing", "schedules pause daily", "schedules", "schedules resume daily", "schedules rm daily --yes")
+	record("refused", "schedules pause nothing", "schedules rm daily")
 
 	if err := facts.Check(releasetest.Goldens("output")...); err != nil {
 		t.Error(err)

@@ -24,16 +24,17 @@ func TestProgramsCompile(t *testing.T) {
 	third := append([]string{"embedded/failover"}, second...)
 	ninth := append([]string{"presence"}, third...)
 	public := map[string][]string{
-		releasetest.First:   first,
-		releasetest.Second:  second,
-		releasetest.Third:   third,
-		releasetest.Fourth:  third,
-		releasetest.Fifth:   third,
-		releasetest.Sixth:   third,
-		releasetest.Seventh: third,
-		releasetest.Eighth:  third,
-		releasetest.Ninth:   ninth,
-		releasetest.Tenth:   ninth,
+		releasetest.First:    first,
+		releasetest.Second:   second,
+		releasetest.Third:    third,
+		releasetest.Fourth:   third,
+		releasetest.Fifth:    third,
+		releasetest.Sixth:    third,
+		releasetest.Seventh:  third,
+		releasetest.Eighth:   third,
+		releasetest.Ninth:    ninth,
+		releasetest.Tenth:    ninth,
+		releasetest.Eleventh: ninth,
 	}
 	forEachRelease(t, firstAPI, func(t *testing.T, release *version) {
 		dirs := public[release.commit]

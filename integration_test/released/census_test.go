@@ -14,7 +14,7 @@ import (
 	"github.com/catga/catga-go/jobs"
 )
 
-// The previous release neither reads nor updates the census of jobs, which has to catch up on its writes afterwards.
+// The census of jobs has to catch up on the writes of the previous release.
 func TestCensusSurvivesARollbackAndTheReturn(t *testing.T) {
 	natstest.Scenario(t)
 	t.Parallel()

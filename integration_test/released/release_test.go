@@ -24,19 +24,21 @@ type version struct {
 type api int
 
 const (
-	firstAPI   api = iota + 1 // messages, keys, calls and locks
-	secondAPI                 // jobs, state, topics and printed permissions
-	thirdAPI                  // events, lanes, workflows and coalesced jobs
-	fourthAPI                 // undos, AwaitAny, Push, TryStep and batches of jobs
-	fifthAPI                  // continued and replaced jobs, large inputs and skipped undos
-	sixthAPI                  // spreads, readiness, pending dead-letter hooks and manifests of backups
-	seventhAPI                // leases
-	eighthAPI                 // named peers
-	ninthAPI                  // presence, prefixes of state and old tokens
+	firstAPI    api = iota + 1 // messages, keys, calls and locks
+	secondAPI                  // jobs, state, topics and printed permissions
+	thirdAPI                   // events, lanes, workflows and coalesced jobs
+	fourthAPI                  // undos, AwaitAny, Push, TryStep and batches of jobs
+	fifthAPI                   // continued and replaced jobs, large inputs and skipped undos
+	sixthAPI                   // spreads, readiness, pending dead-letter hooks and manifests of backups
+	seventhAPI                 // leases
+	eighthAPI                  // named peers
+	ninthAPI                   // presence, prefixes of state and old tokens
+	tenthAPI                   // nothing new
+	eleventhAPI                // transactions, TTLs and paused schedules
 )
 
 var (
-	current  = newVersion("", ninthAPI, currentDeps)
+	current  = newVersion("", eleventhAPI, currentDeps)
 	first    = newVersion(releasetest.First, firstAPI, currentDeps)
 	second   = newVersion(releasetest.Second, secondAPI, currentDeps)
 	third    = newVersion(releasetest.Third, thirdAPI, currentDeps)
@@ -46,8 +48,9 @@ var (
 	seventh  = newVersion(releasetest.Seventh, seventhAPI, currentDeps)
 	eighth   = newVersion(releasetest.Eighth, eighthAPI, currentDeps)
 	ninth    = newVersion(releasetest.Ninth, ninthAPI, currentDeps)
-	tenth    = newVersion(releasetest.Tenth, ninthAPI, currentDeps)
-	releases = []*version{first, second, third, fourth, fifth, sixth, seventh, eighth, ninth, tenth}
+	tenth    = newVersion(releasetest.Tenth, tenthAPI, currentDeps)
+	eleventh = newVersion(releasetest.Eleventh, eleventhAPI, currentDeps)
+	releases = []*version{first, second, third, fourth, fifth, sixth, seventh, eighth, ninth, tenth, eleventh}
 	// previous is the only release with which a cluster may be mixed.
 	previous = releases[len(releases)-1]
 )
@@ -101,7 +104,7 @@ func newVersion(commit string, api api, deps dependencies) *version {
 		return releasetest.NewWorkspace(dir, tree, root)
 	})
 	v.program = sync.OnceValues(func() (string, error) {
-		tags := []string{"first", "second", "third", "fourth", "fifth", "sixth", "seventh", "eighth", "ninth"}
+		tags := []string{"first", "second", "third", "fourth", "fifth", "sixth", "seventh", "eighth", "ninth", "tenth", "eleventh"}
 		return v.build("testdata/service", tags[:api]...)
 	})
 	return v

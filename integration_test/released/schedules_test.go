@@ -17,6 +17,7 @@ import (
 
 var (
 	previousTenants = sync.OnceValues(func() (string, error) { return previous.build("testdata/tenants") })
+	tenthTenants    = sync.OnceValues(func() (string, error) { return tenth.build("testdata/tenants") })
 	currentTenants  = sync.OnceValues(func() (string, error) { return current.build("testdata/tenants") })
 )
 
@@ -30,6 +31,7 @@ const (
 type tenantFleet struct {
 	t       *testing.T
 	url     string
+	api     api // of the next node
 	running map[string]*process
 	all     []*process
 }
@@ -43,7 +45,7 @@ func (f *tenantFleet) deploy(id, program string) {
 	if p := f.running[id]; p != nil {
 		p.leave(f.t)
 	}
-	p := start(f.t, program, spec{ID: id, URL: f.url})
+	p := start(f.t, program, spec{ID: id, URL: f.url, API: f.api})
 	p.await(f.t, "joined")
 	f.running[id] = p
 	f.all = append(f.all, p)
@@ -110,6 +112,11 @@ func TestUpdateAndRollbackKeepTicksAndTasks(t *testing.T) {
 
 	for _, program := range []string{after, before} {
 		for _, id := range ids {
+			f.api = eleventhAPI
+			if program == before {
+				f.api = tenthAPI
+			}
+
 			f.deploy(id, program)
 			if isUpdated := program == after && id == "c"; isUpdated {
 				f.awaitTasksOn("c")
@@ -133,10 +140,10 @@ func TestUpdateAndRollbackKeepTicksAndTasks(t *testing.T) {
 	}
 }
 
-func TestSchedulePauseBesideThePreviousRelease(t *testing.T) {
+func TestSchedulePauseBesideAReleaseWithoutPauses(t *testing.T) {
 	natstest.Scenario(t)
 	t.Parallel()
-	before, after := must(t, previousTenants), must(t, currentTenants)
+	before, after := must(t, tenthTenants), must(t, currentTenants)
 	f := newTenantFleet(t)
 	f.deploy("worker", before)
 	admin, err := cluster.New(natstest.Dial(t, f.url), cluster.Config{Cluster: "shop"})

@@ -14,21 +14,22 @@ import (
 
 // The commits of the releases.
 const (
-	First   = "a1237d8"  // has the packages cluster, embedded, embedded/admin, kvregistry and routing
-	Second  = "bf67d1d"  // adds all other public packages and the catga command
-	Third   = "0cb1e6f"  // adds events, lanes, workflows, coalesced jobs and the package embedded/failover
-	Fourth  = "019a070"  // adds undos, AwaitAny, Push, TryStep, batches of jobs and shared limits
-	Fifth   = "ec644bba" // adds continued and replaced jobs, large inputs, outbox cancellations and weights
-	Sixth   = "d23e532a" // adds spreads, readiness, manifests of backups and identities of embedded clusters
-	Seventh = "677deb73" // adds leases, lifelines and the baselines of spreads
-	Eighth  = "298907ed" // adds named peers, fair locks, paired lifelines and the election timeout of 1 s
-	Ninth   = "33c9401d" // adds the package presence, prefixes of state, old tokens and the election timeout of 1.5 s
-	Tenth   = "f97b8685" // adds the eviction of departed nodes, flow control of presence, and its lists for operators
+	First    = "a1237d8"  // has the packages cluster, embedded, embedded/admin, kvregistry and routing
+	Second   = "bf67d1d"  // adds all other public packages and the catga command
+	Third    = "0cb1e6f"  // adds events, lanes, workflows, coalesced jobs and the package embedded/failover
+	Fourth   = "019a070"  // adds undos, AwaitAny, Push, TryStep, batches of jobs and shared limits
+	Fifth    = "ec644bba" // adds continued and replaced jobs, large inputs, outbox cancellations and weights
+	Sixth    = "d23e532a" // adds spreads, readiness, manifests of backups and identities of embedded clusters
+	Seventh  = "677deb73" // adds leases, lifelines and the baselines of spreads
+	Eighth   = "298907ed" // adds named peers, fair locks, paired lifelines and the election timeout of 1 s
+	Ninth    = "33c9401d" // adds the package presence, prefixes of state, old tokens and the election timeout of 1.5 s
+	Tenth    = "f97b8685" // adds the eviction of departed nodes, flow control of presence, and its lists for operators
+	Eleventh = "f4d5127d" // adds transactions and TTLs of state, paused schedules, assigned tasks and MailNone
 )
 
 // Previous is the latest release. Only its nodes must work beside those of the working tree, in a rolling update or a
 // rollback. The programs and the stored data of every release must keep working.
-const Previous = Tenth
+const Previous = Eleventh
 
 // Module is the path of the root module.
 const Module = "github.com/catga/catga-go"

@@ -56,7 +56,7 @@ func (f Facts) addValue(path, field string, value any) {
 
 // Goldens returns the paths of a test's golden files, oldest release first. The first release has none.
 func Goldens(name string) (paths []string) {
-	for _, commit := range []string{Second, Third, Fourth, Fifth, Sixth, Seventh, Eighth, Ninth, Tenth} {
+	for _, commit := range []string{Second, Third, Fourth, Fifth, Sixth, Seventh, Eighth, Ninth, Tenth, Eleventh} {
 		paths = append(paths, "testdata/"+name+"-"+commit+".txt")
 	}
 	return paths

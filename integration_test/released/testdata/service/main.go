@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -200,6 +201,9 @@ func handle[T cluster.Message](s *service, text func(T) string) {
 	})
 }
 
+// pausedSchedule is the schedule of transactions.go.
+const pausedSchedule = "tenant:17"
+
 // messages is how many messages store sends to each target.
 const messages = 40
 
@@ -255,6 +259,7 @@ func (s *service) open(ctx context.Context, _ string) error {
 		errs = append(errs, err)
 	}
 	schedules, err := s.Schedules(ctx)
+	schedules = slices.DeleteFunc(schedules, func(s cluster.Schedule) bool { return s.Name == pausedSchedule })
 	if len(schedules) != 2 {
 		errs = append(errs, fmt.Errorf("schedules: %v", schedules))
 	}

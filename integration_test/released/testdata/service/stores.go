@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
@@ -192,7 +193,8 @@ func (s stores) verifyState(ctx context.Context) error {
 	// The first deposit was applied before the crash, so its redelivery must not count.
 	want := map[string]account{"large ü/1": {math.MaxInt64}, "deposits": {1100}}
 	got, err := accounts.All(ctx)
-	delete(got, "bonus") // failures.go checks it.
+	delete(got, "bonus")                                                                              // failures.go checks it.
+	maps.DeleteFunc(got, func(key string, _ account) bool { return strings.HasPrefix(key, "seat.") }) // See transactions.go.
 	if err != nil || !maps.Equal(got, want) {
 		return fmt.Errorf("state: got %v, want %v: %w", got, want, err)
 	}

@@ -1,5 +1,5 @@
-// Command tenants is a worker with schedules and a Spread, which speaks the protocol of testdata/service. If its release has
-// Tasks.Assign, it pins all tasks to the node c, and declares a schedule whose name is a domain.
+// Command tenants is a worker with schedules and a Spread, which speaks the protocol of testdata/service. With the API of
+// the eleventh release, it pins all tasks to the node c, and declares a schedule whose name is a domain.
 package main
 
 import (
@@ -35,7 +35,10 @@ func check(err error) {
 
 func main() {
 	ctx := context.Background()
-	var spec struct{ ID, URL string }
+	var spec struct {
+		ID, URL string
+		API     int
+	}
 	check(json.Unmarshal([]byte(os.Args[1]), &spec))
 	nc, err := cluster.Dial(ctx, spec.URL)
 	check(err)
@@ -60,7 +63,7 @@ func main() {
 		pins[keys[i]] = "c"
 	}
 	schedules := []string{"billing"}
-	if assigner, ok := any(tasks).(interface{ Assign(map[string]string) error }); ok {
+	if assigner, ok := any(tasks).(interface{ Assign(map[string]string) error }); ok && spec.API >= 11 {
 		check(assigner.Assign(pins))
 		schedules = append(schedules, "acme.com")
 	} else {
