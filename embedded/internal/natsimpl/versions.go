@@ -17,6 +17,7 @@ const verifiedVersions = "2.15.3 2.15.4"
 //	the seal of a store                  proof     proof       proof
 //	the marks of a store                 proof     proof       not read
 //	checksums of records and snapshots   proof     proof       not read
+//	the repairs of files after a crash   made      made        off
 //	any other file that cannot be read   proof     a warning   not read
 //	the Raft timers                      set       set         unsupported
 //
@@ -36,7 +37,7 @@ const verifiedVersions = "2.15.3 2.15.4"
 //	timers     the values of the variables, before they are set   Start logs "cannot set the election timeout".
 //	routegate  a route without a greeting makes it greet all      The warning "admitted a server without checking"
 //	           peers
-//	filestore  the table above. Unknown files count as data.      The warning "checksums ... were not verified"
+//	filestore  the table above. Unknown files count as data.      The warning "protections ... are off"
 //	rekey      nats-server itself reads and writes the copies     Start fails with "cannot rotate", or names a stream.
 //	serverlog  none; an unknown message keeps its level           Routine messages appear as warnings.
 //	texts.go   only by the tests of this repository               Start quotes a problem without advice. A write
@@ -75,6 +76,20 @@ func findSupport(version string) Support {
 func DescribeMismatch() string {
 	return fmt.Sprintf("Catga was verified with nats-server %s, and this program has %s",
 		strings.ReplaceAll(verifiedVersions, " ", ", "), server.VERSION)
+}
+
+// ListDisabledProtections names what a server with a directory lacks at a level of support, and what can follow.
+func ListDisabledProtections(support Support) []string {
+	if support != Unknown {
+		return nil
+	}
+	return []string{
+		"the check of checksums and truncated streams (damage can go unnoticed)",
+		"the tombstones for overwritten values (deleted keys can return after a crash)",
+		"the completion of interrupted batches (a power failure can destroy values and jobs of any age)",
+		"the repair of interrupted changes to streams and consumers (one can be missing after a crash)",
+		"the corrections of a stream's recovery (sequence numbers can repeat, and a replica can lose messages, after a crash)",
+	}
 }
 
 // AdviseOnVersion says how to get a verified nats-server. Unlike a requirement, a replacement overrides other modules.

@@ -23,9 +23,7 @@ func (s *Store) Check(ctx context.Context, syncsAlways bool) (*Report, error) {
 	s.ledger = s.readLedger()
 	s.isCanceled = func() bool { return ctx.Err() != nil }
 	r := &Report{IsSealed: s.ledger.isSeal(), Copies: map[string]*Copy{}}
-	if !s.knowsFormat() {
-		r.Skipped = natsimpl.DescribeMismatch()
-	}
+	r.Disabled = natsimpl.ListDisabledProtections(s.support)
 	for _, group := range s.listNames(groupsDir) {
 		s.checkGroup(r, group)
 	}

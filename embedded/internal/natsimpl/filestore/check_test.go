@@ -132,7 +132,7 @@ func TestSealProtectsAnUnknownFormat(t *testing.T) {
 	must(0, s.Seal(nil))
 	file := s.resolve(s.streamDir("S").blockFile(1))
 	must(0, os.WriteFile(file, bytes.Replace(must(os.ReadFile(file)), []byte("x"), []byte("y"), 1), 0o600))
-	if r := must(s.Check(t.Context(), true)); r.Skipped == "" || len(r.Damaged()) != 1 {
+	if r := must(s.Check(t.Context(), true)); len(r.Disabled) == 0 || len(r.Damaged()) != 1 {
 		t.Errorf("%+v", r)
 	}
 }

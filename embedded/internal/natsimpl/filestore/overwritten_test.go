@@ -254,6 +254,7 @@ func TestBlocksChangeOnlyAfterACrashOfAKnownServer(t *testing.T) {
 		wantBlocks int
 	}{
 		"crash":          {natsimpl.Verified, (*bucket).runAndCrash, 3},
+		"later release":  {natsimpl.Compatible, (*bucket).runAndCrash, 3},
 		"clean stop":     {natsimpl.Verified, (*bucket).runAndStop, 2},
 		"unknown server": {natsimpl.Unknown, (*bucket).runAndCrash, 2},
 	} {

@@ -22,6 +22,7 @@ const (
 type Report struct {
 	IsSealed bool             // The last server in the store has stopped cleanly.
 	Skipped  string           // why records were not verified, or ""
+	Disabled []string         // the protections that are off, because the version of nats-server is unknown
 	Copies   map[string]*Copy // by name
 }
 
