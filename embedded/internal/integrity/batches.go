@@ -4,7 +4,16 @@ import (
 	"fmt"
 
 	"github.com/catga/catga-go/embedded/internal/instance"
+	"github.com/catga/catga-go/embedded/internal/natsimpl/filestore"
 )
+
+func (s *Store) logCompletedBatches(copies ...*filestore.Copy) {
+	for _, c := range copies {
+		if c.RedoneWrites > 0 {
+			s.spec.Loud.Warn("completed a batch of writes that was interrupted by a crash", "copy", c.Title(), "writes", c.RedoneWrites)
+		}
+	}
+}
 
 // prepareStagedBatches makes sure that nats-server can complete the atomic batches that a crash or a full disk has
 // interrupted. It gets only one attempt, and a failure would leave half a transaction.

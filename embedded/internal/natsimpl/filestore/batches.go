@@ -18,7 +18,7 @@ import (
 const batchesName = "batches"
 
 // MeasureStagedTransactions returns the size of the staged transactions of all state stores. It omits the batches in which
-// independent updates share a sync, because those are unacknowledged, and any part of them may be stored.
+// a node of an earlier release groups independent updates, because any part of them may be stored.
 func (s *Store) MeasureStagedTransactions() (bytes int64) {
 	defer s.dropBuffers()
 	for _, dir := range Glob(s.root, streamsDir+"/*/"+batchesName+"/*") {

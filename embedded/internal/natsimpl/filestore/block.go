@@ -151,6 +151,7 @@ type blockScan struct {
 	lastSeq     uint64       // of a message or a tombstone
 	gaps        []Range      // before and between the blocks
 	starts      []blockStart // of the blocks that have messages
+	tail        batchTail
 
 	end              Position // after the last intact record of the latest block
 	endsWithMessages bool     // That block holds more than tombstones.
@@ -220,6 +221,7 @@ func (d blockDir) scanBlock(index int, scan *blockScan) (problem string, isTorn 
 			scan.addGapBefore(r.seq)
 			scan.starts = append(scan.starts, blockStart{index, r.seq, b.isCompressed()})
 		}
+		scan.tail.add(r)
 		scan.endsWithMessages = true
 		scan.lastMessage = max(scan.lastMessage, r.seq)
 	}

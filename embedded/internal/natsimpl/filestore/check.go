@@ -72,6 +72,9 @@ func (d blockDir) checkStream(c *Copy, syncsAlways bool) {
 	c.Damage = append(c.Damage, scan.damage...)
 	if len(scan.damage) == 0 {
 		d.compareWithMark(c, scan, mark)
+		if !d.ledger.isSeal() && c.mayLoseValuesInBatch() {
+			d.checkBatches(c, scan)
+		}
 	}
 	if syncsAlways && scan.lastSeq > c.snapshot.Last {
 		c.truncatedBlock = scan.findCompressed(c.snapshot.Last)

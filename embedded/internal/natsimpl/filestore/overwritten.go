@@ -155,6 +155,16 @@ func (d blockDir) advanceTo(seq uint64) error {
 
 // appendTombstones adds a block of tombstones to the stream.
 func (d blockDir) appendTombstones(seqs []uint64, unixNano int64) error {
+	return d.appendBlock(func(h hasher) (records []byte) {
+		for _, seq := range seqs {
+			records = append(records, h.encodeTombstone(seq, unixNano)...)
+		}
+		return records
+	})
+}
+
+// appendBlock adds a block to the stream atomically.
+func (d blockDir) appendBlock(encodeRecords func(hasher) []byte) error {
 	next := slices.Max(append(d.listBlocks(), 0)) + 1
 	for d.exists(d.keyFile(next)) { // It belongs to a lost block.
 		next++
@@ -169,10 +179,7 @@ func (d blockDir) appendTombstones(seqs []uint64, unixNano int64) error {
 	}
 
 	b := block{hasher: d.blockHasher(next), key: key}
-	for _, seq := range seqs {
-		b.records = append(b.records, b.encodeTombstone(seq, unixNano)...)
-	}
-	if err := durable.WriteFile(d.resolve(d.blockFile(next)), b.encode(b.records)); err != nil {
+	if err := durable.WriteFile(d.resolve(d.blockFile(next)), b.encode(encodeRecords(b.hasher))); err != nil {
 		return errors.Join(err, durable.Remove(d.resolve(d.keyFile(next))))
 	}
 	return nil

@@ -24,6 +24,11 @@ func (s *Store) Release(r *Report) error {
 }
 
 func (d blockDir) prepareRecovery(c *Copy, isSealed bool) error {
+	// This comes first, because the tombstones below would make the lost values look deleted.
+	if err := d.completeBatch(c); err != nil {
+		return err
+	}
+
 	var errs []error
 	// nats-server 2.15.3 forgets that a recovered block is compressed, and destroys it when it truncates it for the replay.
 	if c.truncatedBlock > 0 {

@@ -36,6 +36,8 @@ type Copy struct {
 	Doubts    []Damage // suspected, but not proven
 	// Unfetched is the end of the Raft snapshot that the blocks lack, if any. nats-server fetches it from the leader.
 	Unfetched Range
+	// RedoneWrites is the number of messages with which Release or Salvage has completed an interrupted batch.
+	RedoneWrites int
 
 	// After a crash, only another replica can confirm the next two fields.
 
@@ -51,6 +53,9 @@ type Copy struct {
 	lacksLastSeq   bool        // The record of lastSeq was deleted, and compaction has dropped it.
 	truncatedBlock int         // the compressed block in which the replay of the Raft log begins, or 0
 	burial         burialRules // the zero value if no overwritten message can return
+	hasStagedBatch bool
+	hasBrokenBatch bool // An interrupted batch cannot be completed.
+	redo           redoPlan
 }
 
 // Range is an inclusive range of sequence numbers.

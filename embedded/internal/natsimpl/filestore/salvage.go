@@ -36,6 +36,15 @@ func findUnit(file string) string {
 func (s *Store) Salvage(incident string, c *Copy) error {
 	defer s.dropBuffers()
 	v := salvage{s.streamDir(c.Name), s.IncidentDir(incident)}
+	if err := v.completeBatch(c); err != nil {
+		return err
+	}
+	if c.hasBrokenBatch { // nats-server would copy a part of it.
+		if err := v.moveAside(v.dir + "/" + batchesName); err != nil {
+			return err
+		}
+	}
+
 	hasStreamDamage := false
 	for _, d := range c.Damage {
 		var err error
