@@ -8,5 +8,7 @@
 //
 // Another test kills embedded and stock servers, after which nothing that was gone may return.
 //
-// The tests that mount file systems also need the tag hosts, Linux, root and mkfs.ext4.
+// The tests that mount file systems also need the tag hosts, Linux, root and mkfs.ext4. This makes 200 power cuts:
+//
+//	go test -tags hosts -exec 'unshare -m' ./integration_test/disks -run PowerCutsLoseNoValue -rounds 50 -timeout 1h -v
 package disks

@@ -29,10 +29,13 @@ const (
 
 func TestMain(m *testing.M) {
 	natstest.AsProgram(func() {
-		if len(os.Args) > 1 {
-			crashUntilDeadLetter(os.Args[1], os.Args[2] == "true")
-		} else {
+		switch {
+		case len(os.Args) == 1:
 			serve()
+		case os.Args[1] == overwriteCommand:
+			overwriteForever(os.Args[2])
+		default:
+			crashUntilDeadLetter(os.Args[1], os.Args[2] == "true")
 		}
 	})
 	natstest.Main(m)

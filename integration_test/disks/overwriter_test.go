@@ -1,0 +1,141 @@
+//go:build long || hosts
+
+package disks
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/jobs"
+	"github.com/catga/catga-go/state"
+)
+
+// overwriteCommand is the first argument of a program that keeps overwriting values on a standalone server. Its workloads
+// fill a block of the stream within about a second.
+const overwriteCommand = "overwrite"
+
+const (
+	overwrittenStore = "accounts"
+	overwrittenKeys  = 100
+	overwrittenBytes = 6000 // A job with a larger input shares no batch.
+	jobsPerWave      = 200
+)
+
+// versionReport is a line of output of that program. The first one has what the server has recovered.
+type versionReport struct {
+	Versions       map[string]int // by key
+	IsAcknowledged bool
+}
+
+func overwriteForever(workload string) {
+	ctx := context.Background()
+	cfg := must(embedded.ConfigFromEnv())
+	cfg.Log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	srv := must(embedded.Start(ctx, cfg))
+	node := must(cluster.New(srv.Conn(), cluster.Config{Cluster: "shop", Log: slog.New(slog.DiscardHandler)}))
+
+	if workload == "jobs" {
+		runSleepingJobs(ctx, node, must(jetstream.New(srv.Conn())))
+		return
+	}
+
+	store := must(state.Open[page](ctx, node, overwrittenStore))
+	found := map[string]int{}
+	for key, p := range must(store.All(ctx)) {
+		found[key] = p.Edition
+	}
+	natstest.Report(versionReport{Versions: found})
+
+	var keys []string
+	for n := range overwrittenKeys {
+		keys = append(keys, fmt.Sprint("account.", n))
+	}
+	if workload == "transactions" {
+		overwriteTogether(ctx, store, keys)
+		return
+	}
+	for _, key := range keys {
+		go overwriteAlone(ctx, store, key)
+	}
+	select {}
+}
+
+func nextPage(p page) page { return page{p.Edition + 1, strings.Repeat("x", overwrittenBytes)} }
+
+// overwriteTogether gives half of the keys a TTL, which outlasts the test.
+func overwriteTogether(ctx context.Context, store *state.Store[page], keys []string) {
+	for {
+		versions := map[string]int{}
+		_, err := store.UpdateMany(ctx, keys, func(pages map[string]page) error {
+			for _, key := range keys {
+				pages[key] = nextPage(pages[key])
+				versions[key] = pages[key].Edition
+			}
+			return nil
+		}, state.TTL(24*time.Hour, keys[:len(keys)/2]...))
+		if err == nil {
+			natstest.Report(versionReport{versions, true})
+		}
+	}
+}
+
+func overwriteAlone(ctx context.Context, store *state.Store[page], key string) {
+	for {
+		p, err := store.Update(ctx, key, func(p *page) error {
+			*p = nextPage(*p)
+			return nil
+		})
+		if err == nil {
+			natstest.Report(versionReport{map[string]int{key: p.Edition}, true})
+		}
+	}
+}
+
+type reminder struct{ Text string }
+
+func (reminder) Kind() string { return "reminder" }
+
+// runSleepingJobs starts waves of jobs that wake up together. The version of a job is 1 if its record exists.
+func runSleepingJobs(ctx context.Context, node *cluster.Node, js jetstream.JetStream) {
+	jobs.Handle(node, func(ctx context.Context, _ *cluster.Msg[reminder]) (string, error) {
+		for n := range 3 {
+			if err := jobs.Sleep(ctx, fmt.Sprint("pause ", n), time.Second); err != nil {
+				return "", err
+			}
+		}
+		return "sent", nil
+	}, cluster.Concurrency(256))
+
+	found := map[string]int{}
+	if stream, err := js.Stream(ctx, wire.Cluster("shop").Stream(wire.Jobs)); err == nil { // The first run has none.
+		for subject := range must(stream.Info(ctx, jetstream.WithSubjectFilter(">"))).State.Subjects {
+			found[subject[strings.LastIndex(subject, ".")+1:]] = 1
+		}
+	}
+	natstest.Report(versionReport{Versions: found})
+	must(0, node.Join(ctx))
+
+	for range time.Tick(time.Second) {
+		started := map[string]int{}
+		var items []jobs.BatchItem
+		for range jobsPerWave {
+			id := rand.Text()
+			started[wire.JobKey(id)] = 1
+			items = append(items, jobs.BatchItem{ID: id, Message: reminder{strings.Repeat("x", overwrittenBytes)}})
+		}
+		if jobs.StartBatch(ctx, node, items) == nil {
+			natstest.Report(versionReport{started, true})
+		}
+	}
+}
