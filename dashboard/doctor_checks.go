@@ -84,6 +84,9 @@ func describeServers(s *State) Check {
 }
 
 func describeReplicas(s *State) Check {
+	if o := s.evidence.storage(); len(o.unavailable)+len(o.unanswered) > 0 { // Only a leader reports on the replicas.
+		return Check{}
+	}
 	_, replicas := findUnderreplicated(s.evidence.storage().replication)
 	return Check{Found: formatCount(replicas, "replica") + " per stream, all up to date"}
 }
