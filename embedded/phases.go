@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -27,10 +28,12 @@ const (
 	phaseCheck                 // Verify the files, and that a directory in use still has them.
 	phaseConsult               // Ask the peers about the files, through a scout that can neither vote nor lead.
 	phaseRepair                // Set damaged copies aside, or salvage them.
+	phaseComplete              // Complete the copies that phaseUnblock has chosen, through a scout.
 	phaseGrow                  // Copy the standalone store to the cluster, and return to phaseClaim.
 	phaseLaunch                // Rotate the encryption key, refuse a clone of a running peer, and start nats-server.
-	phaseRecover               // Wait until a standalone server is healthy. The next five phases are for a clustered one.
+	phaseRecover               // Wait until a standalone server is healthy. The next six phases are for a clustered one.
 	phaseCatchUp               // Wait for a leader, for current replicas, and up to routesTimeout for the routes.
+	phaseUnblock               // Ask the peers how to complete the copies that keep their streams from electing a leader.
 	phaseConfirm               // Compare the copies that had no leader during phaseConsult.
 	phaseMeet                  // Wait for peers that are still growing or restoring.
 	phaseProbe                 // Prove that a write succeeds.
@@ -94,6 +97,7 @@ type memberFacts struct {
 	refill          string // what it is waiting for before it may vote freely
 	unrouted        string // the running servers to which it lacks routes
 	obstacle        string // what phaseMeet or phaseProbe is waiting for
+	stalemate       string // what phaseUnblock is waiting for
 
 	stalled        time.Duration
 	inStalemate    time.Duration
@@ -170,6 +174,11 @@ func nextStep(done phase, f facts) step {
 		if f.isSource() {
 			return proceedTo(phaseGrow)
 		}
+		if f.store.HasCompletions {
+			return proceedTo(phaseComplete)
+		}
+		return proceedTo(phaseLaunch)
+	case phaseComplete:
 		return proceedTo(phaseLaunch)
 	case phaseLaunch:
 		if f.isClustered() {
@@ -180,6 +189,11 @@ func nextStep(done phase, f facts) step {
 		return afterRecover(f)
 	case phaseCatchUp:
 		return afterCatchUp(f)
+	case phaseUnblock:
+		if f.store.HasCompletions {
+			return proceedTo(phaseRestart)
+		}
+		return waitFor(phaseCatchUp, cmp.Or(f.member.stalemate, "a stream has no leader"))
 	case phaseConfirm:
 		return afterConfirm(f)
 	case phaseMeet:
@@ -252,7 +266,7 @@ func afterCatchUp(f facts) step {
 		return catchUpAgain(f, "this server is not a voting member of the cluster yet. "+
 			"If it was removed in the last five minutes, wait, or start it with a new Name and an empty Dir")
 	case m.inStalemate > stalemateTimeout:
-		return proceedTo(phaseRestart)
+		return proceedTo(phaseUnblock)
 	case m.hasFailedReplay() && !f.hasRetriedReplay: // It can leave a damaged block, which the peers replace.
 		return proceedTo(phaseRestart)
 	case m.lackingStorage > storageTimeout:

@@ -77,11 +77,14 @@ func (c *Consultation) Ask(ctx context.Context) Round {
 
 // surveyWitnesses asks the other servers about their copies.
 func (c *Consultation) surveyWitnesses(ctx context.Context) (peers witnesses) {
+	logs := c.surveyLogs(ctx)
 	details := server.JSzOptions{Streams: true, Consumer: true, Config: true, RaftGroups: true}
 	for _, r := range monitor.Collect[server.JSInfo](ctx, c.sys, monitor.Ping("JSZ"), details, c.inst.CountServers()) {
 		intact, isScout := r.Server.Metadata[wire.MetadataIntactCopies]
 		w := witness{name: r.Server.Name, isScout: isScout, intact: strings.Fields(intact), streams: monitor.IndexStreams(&r.Data)}
 		w.leadsMetadata = r.Data.Meta != nil && r.Data.Meta.Leader == w.name
+		w.logs = logs[w.name]
+		w.servesBlocks = r.Server.Metadata[wire.MetadataServesBlocks] != ""
 		switch {
 		case w.name == c.inst.NATS.Name():
 			c.own = w
@@ -96,6 +99,18 @@ func (c *Consultation) surveyWitnesses(ctx context.Context) (peers witnesses) {
 		}
 	}
 	return peers
+}
+
+// surveyLogs returns the Raft logs of the streams on each server. It must precede the survey of the streams, which then show
+// every entry that a log reports as applied.
+func (c *Consultation) surveyLogs(ctx context.Context) map[string]map[string]raftLog {
+	type accounts = map[string]map[string]raftLog
+	logs := map[string]map[string]raftLog{}
+	options := server.RaftzOptions{AccountFilter: server.DEFAULT_GLOBAL_ACCOUNT}
+	for _, r := range monitor.Collect[accounts](ctx, c.sys, monitor.Ping("RAFTZ"), options, c.inst.CountServers()) {
+		logs[r.Server.Name] = r.Data[server.DEFAULT_GLOBAL_ACCOUNT]
+	}
+	return logs
 }
 
 // confirmCopies removes the gaps and positions that the peers confirm from the report, and adds the damage that they reveal.

@@ -21,6 +21,8 @@ type witness struct {
 	intact        []string // the copies of a scout that have passed its check
 	leadsMetadata bool
 	streams       map[string]server.StreamDetail // those of a server that is no scout
+	logs          map[string]raftLog             // likewise, by Raft group
+	servesBlocks  bool                           // It answers on wire.ReadBlocks.
 }
 
 type witnesses []witness
@@ -41,7 +43,10 @@ func (w witness) hasIntact(name string) bool {
 		return len(w.streams) > 0
 	}
 	replica, ok := w.streams[name]
-	return ok && replica.State.LastSeq >= max(replica.Config.FirstSeq, 1) // A replica without a write may be on a new disk.
+	if !ok || w.logs[replica.RaftGroup].Paused { // It is still fetching its messages, possibly from the damaged copy.
+		return false
+	}
+	return replica.State.LastSeq >= max(replica.Config.FirstSeq, 1) // A replica without a write may be on a new disk.
 }
 
 func (ws witnesses) countWhere(match func(witness) bool) (n int) {

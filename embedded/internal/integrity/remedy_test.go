@@ -23,6 +23,8 @@ func TestChooseRemedy(t *testing.T) {
 	empty.streams["S"] = server.StreamDetail{Config: &server.StreamConfig{}}
 	starting := running("leader", 9)
 	starting.streams["S"].Cluster.Replicas = nil
+	fetching := running("c", 3)
+	fetching.logs = map[string]raftLog{"G": {Paused: true}}
 	intact, damaged := witness{isScout: true, intact: []string{"S"}}, witness{isScout: true}
 	for name, c := range map[string]struct {
 		replicas int
@@ -38,6 +40,7 @@ func TestChooseRemedy(t *testing.T) {
 		"one peer, which may lag":      {3, witnesses{follower}, remedy{hasSource: true}},
 		"all others are intact":        {3, witnesses{follower, intact}, remedy{isSafe: true}},
 		"one of them has a new disk":   {3, witnesses{empty, intact}, remedy{hasSource: true}},
+		"the other of two is refilled": {2, witnesses{fetching, {}}, remedy{}},
 		"two are damaged":              {3, witnesses{follower, damaged}, remedy{hasSource: true, isFinal: true}},
 		"all are damaged":              {3, witnesses{damaged, damaged}, remedy{isFinal: true}},
 		"deleted meanwhile":            {3, witnesses{{leadsMetadata: true}, {}}, remedy{isSafe: true}},

@@ -2,6 +2,7 @@ package integrity
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/catga/catga-go/embedded/internal/instance"
@@ -18,8 +19,15 @@ const ElectionTimeout = 12 * time.Second
 
 // LaunchScout starts a server that has the name, the identity and the routes of the store, but no JetStream and no clients.
 func (s *Store) LaunchScout(ctx context.Context) (*instance.Instance, error) {
+	// A copy that is being refilled has forgotten writes that it had acknowledged, so it cannot vouch for a damaged one.
+	refilled, isRefilling := s.files.ReadRefill()
+	isPartial := func(group string) bool { return isRefilling && !slices.Contains(refilled, group) }
+	isIntact := func(c *filestore.Copy) bool {
+		return len(c.Damage) == 0 && len(c.Groups) > 0 && !slices.ContainsFunc(c.Groups, isPartial)
+	}
+
 	var intact []string
-	for _, c := range s.report.Select(func(c *filestore.Copy) bool { return len(c.Damage) == 0 && len(c.Groups) > 0 }) {
+	for _, c := range s.report.Select(isIntact) {
 		intact = append(intact, c.Name)
 	}
 	return instance.Launch(ctx, s.spec.Scout("scout", intact), s.dir)

@@ -83,6 +83,8 @@ func (d blockDir) checkStream(c *Copy, syncsAlways bool) {
 	scan.addGapBefore(max(scan.lastSeq, min(c.lastSeq, c.snapshot.Last)) + 1)
 	if scan.lastSeq < c.snapshot.Last {
 		c.Unfetched = Range{scan.lastSeq + 1, c.snapshot.Last}
+	} else {
+		c.deleted = nil // The report lives as long as its server.
 	}
 	for _, gap := range scan.gaps {
 		gap.First = max(gap.First, c.snapshot.First, config.FirstSeq)

@@ -31,13 +31,15 @@ func (s *Store) checkGroup(r *Report, group string) {
 	if peers, err := s.readFile(d.dir + "/peers.idx"); err == nil && electsItself(peers) {
 		s.reportUnreadable(c, d.dir+"/peers.idx", errors.New("it contradicts itself"))
 	}
-	file := d.findSnapshot()
+	file, index := d.findSnapshot()
 	data, err := d.readSnapshot(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		c.addDamage(file, s.describeReadError(err))
 	}
 	if state, err := server.DecodeStreamState(data); err == nil && config.Metadata["type"] == "stream" {
 		c.snapshot = Range{state.FirstSeq, state.LastSeq}
+		c.deleted = state.Deleted
+		c.SnapshotIndex = index
 	}
 }
 
@@ -74,8 +76,8 @@ func (s *Store) ListVoters() (ids []string) {
 	return ids
 }
 
-// findSnapshot returns the file of the latest snapshot, which need not exist.
-func (d blockDir) findSnapshot() string {
+// findSnapshot returns the file of the latest snapshot, which need not exist, and the last entry that it covers.
+func (d blockDir) findSnapshot() (file string, index uint64) {
 	const format = "snap.%d.%d"
 	var lastTerm, lastIndex uint64
 	for _, name := range d.listNames(d.dir + "/snapshots") {
@@ -88,7 +90,7 @@ func (d blockDir) findSnapshot() string {
 			lastTerm, lastIndex = term, index
 		}
 	}
-	return d.dir + "/snapshots/" + fmt.Sprintf(format, lastTerm, lastIndex)
+	return d.dir + "/snapshots/" + fmt.Sprintf(format, lastTerm, lastIndex), lastIndex
 }
 
 var errChecksum = errors.New("its checksum is wrong")

@@ -36,6 +36,8 @@ type Copy struct {
 	Doubts    []Damage // suspected, but not proven
 	// Unfetched is the end of the Raft snapshot that the blocks lack, if any. nats-server fetches it from the leader.
 	Unfetched Range
+	// SnapshotIndex is the last entry of the Raft log that the snapshot covers.
+	SnapshotIndex uint64
 	// RedoneWrites is the number of messages with which Release or Salvage has completed an interrupted batch.
 	RedoneWrites int
 
@@ -46,8 +48,9 @@ type Copy struct {
 	// Positions holds the highest sequence number that each consumer considers delivered.
 	Positions map[string]uint64
 
-	snapshot Range  // the messages of the stream at its last Raft snapshot
-	lastSeq  uint64 // according to the ledger
+	snapshot Range               // the messages of the stream at its last Raft snapshot
+	deleted  server.DeleteBlocks // those of them that had been deleted
+	lastSeq  uint64              // according to the ledger
 
 	// These fields tell Release what the recovery of nats-server would get wrong.
 	lacksLastSeq   bool        // The record of lastSeq was deleted, and compaction has dropped it.

@@ -119,13 +119,6 @@ func (v salvage) salvageStream(lastSeq uint64) error {
 	return v.advanceTo(lastSeq) // Sequence numbers are fencing tokens, and consumers would skip those that repeat.
 }
 
-// SkipUnfetched marks the unfetched messages of a copy as deleted, which its other replicas must then confirm.
-func (s *Store) SkipUnfetched(c *Copy) error {
-	defer s.dropBuffers()
-	c.Gaps = append(c.Gaps, c.Unfetched)
-	return s.streamDir(c.Name).advanceTo(c.Unfetched.Last)
-}
-
 // salvageBlock removes the bad records from a block, and returns the highest sequence number of the others.
 func (v salvage) salvageBlock(index int) (lastSeq uint64, lostTail bool, _ error) {
 	b, err := v.loadBlock(index)
