@@ -95,14 +95,17 @@ func (w *world) startEmbedded(ctx context.Context, servers embeddedServers) erro
 		if servers[number] != nil {
 			continue
 		}
-		starting.Go(func() {
-			w.peers.Peer(number).RunOnMachine(func(options *server.Options) {
-				servers[number], errs[number] = embedded.Start(ctx, w.configureEmbedded(options))
-			})
-		})
+		starting.Go(func() { errs[number] = w.startEmbeddedServer(ctx, servers, number) })
 	}
 	starting.Wait()
 	return errors.Join(errs...)
+}
+
+func (w *world) startEmbeddedServer(ctx context.Context, servers embeddedServers, number int) (err error) {
+	w.peers.Peer(number).RunOnMachine(func(options *server.Options) {
+		servers[number], err = embedded.Start(ctx, w.configureEmbedded(options))
+	})
+	return err
 }
 
 func (servers embeddedServers) stop(number int) error {

@@ -55,6 +55,7 @@ type history struct {
 	replicaLimits map[string][]int64 // the final MaxBytes of each replica, by stream
 	diskLoss      *diskLoss
 	laggardLoss   *laggardLoss
+	catchUpLoss   *catchUpLoss
 	revival       *revival
 	churn         churnHistory
 	missedNotices []missedNotice

@@ -24,6 +24,11 @@ var replicaRules = []rule{
 		checkLaggardLoss,
 	},
 	{
+		"incomplete-replica-leads", "guarantees.md#embedded-servers",
+		"If the leader fails while a replica is catching up, and that replica restarts, no acknowledged message is lost or hidden.",
+		checkCatchUpLoss,
+	},
+	{
 		"full-server-stalls", "guarantees.md#failures",
 		"If one server reaches its storage limit, its queues move to the others.",
 		checkFullServerStalls,

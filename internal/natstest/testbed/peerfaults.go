@@ -1,6 +1,7 @@
 package testbed
 
 import (
+	"bytes"
 	"reflect"
 	"slices"
 	"sync/atomic"
@@ -67,6 +68,24 @@ func (p *Peer) Lag(d time.Duration) {
 	p.lag = d
 }
 
+// StallCatchUps loses the requests with which the server fetches the messages of a Raft snapshot, until [Peer.Heal]. A catch-up
+// then lasts as long as that of a large stream.
+func (p *Peer) StallCatchUps() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.isStalled = true
+}
+
+// misdirectCatchUps returns a copy of what the server writes to a route, with the effect of [Peer.StallCatchUps].
+func (p *Peer) misdirectCatchUps(data []byte) []byte {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.isStalled {
+		return bytes.Clone(data)
+	}
+	return bytes.ReplaceAll(data, []byte("MSG $JSC.SYNC."), []byte("MSG $JSC.LOST."))
+}
+
 // HangDisk blocks the server's writes to its streams and Raft logs until resume is called. A leader then keeps answering
 // from its old copy, while the others elect a successor. It returns [ErrInMemory] unless Config.Dir is set.
 func (p *Peer) HangDisk() (resume func(), err error) {
@@ -89,6 +108,7 @@ func (p *Peer) Heal() {
 	p.isCut = false
 	p.cutFrom = nil
 	p.lag = 0
+	p.isStalled = false
 	select {
 	case <-p.reachable:
 	default:

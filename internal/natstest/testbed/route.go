@@ -165,7 +165,7 @@ func (r *route) Write(b []byte) (int, error) {
 	if isRaftHandshake(b) {
 		delay += max(r.local.raftDelay(), r.remote.raftDelay())
 	}
-	r.out.push(parcel{data: bytes.Clone(b), due: time.Now().Add(delay)})
+	r.out.push(parcel{data: r.local.misdirectCatchUps(b), due: time.Now().Add(delay)})
 	return len(b), nil
 }
 

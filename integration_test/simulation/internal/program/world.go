@@ -98,6 +98,7 @@ func listWorldChances() map[string]int {
 		string(Resize):       25,
 	}
 	chances[string(WipeBesideLaggard)] = 35
+	chances[string(InterruptCatchUp)] = 25
 	for _, verb := range listServerFaults() {
 		chances[string(verb)] = 45
 	}

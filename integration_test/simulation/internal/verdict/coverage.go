@@ -102,6 +102,7 @@ func ListProofs() []Proof {
 		{"A finished job stays gone", "gone-returns", "revived-job-visible"},
 		{"never outvotes", "survivor-outvoted", "empty-server-votes"},
 		{"never counts toward the quorum", "deposed-leader-revived", "empty-server-follows"},
+		{"never leads without messages", "incomplete-replica-leads", "laggard-skips-messages"},
 		{"Nothing is reported as missing", "false-absence", "timeout-is-not-found"},
 		{"`Drop` removes no message", "lost-event", "drop-takes-neighbors"},
 		{"`Drop` removes no message", "dropped-message-starts", "copy-outlives-drop"},
