@@ -19,7 +19,7 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// A job keeps one timer name for consecutive waits of AwaitAny, so that each of the jobs that it awaits is written to
+// A job usually keeps one timer name for consecutive waits of AwaitAny, so that each of the jobs that it awaits is written to
 // once, and not once per wait. Any of those jobs can therefore fire the timer, and its arrival does not mean that the wait
 // has run out: only the clock does.
 
@@ -298,13 +298,21 @@ func (s *selection) saveDecision(ctx context.Context, key string, c *candidate, 
 	return nil
 }
 
+// chooseTimerName returns the name of the previous timer if that saves writes and is certainly safe, and otherwise a new one.
+func (s *selection) chooseTimerName(ctx context.Context) string {
+	last := s.loaded.Notes.Wait
+	hasWoken := last.Type == jobrecord.TypeAny && last.Timer == s.begin.Timer // It is this run's message, so it is not stored.
+	savesWrites := slices.ContainsFunc(s.wait.Jobs, func(id string) bool { return s.awaited[id].timer == last.Timer })
+	if hasWoken && savesWrites && s.records.MayReuseTimer(ctx, s.timerDue) {
+		return last.Timer
+	}
+	return s.newTimerName()
+}
+
 // suspendForCases suspends the run. It returns ErrEnded if one of the jobs has just ended.
 func (s *selection) suspendForCases(ctx context.Context) error {
 	now := s.now().UTC()
-	w := jobrecord.Wait{Type: jobrecord.TypeAny, Name: s.wait.Name, Timer: s.newTimerName(), Since: s.wait.Since, Until: s.wait.Deadline}
-	if last := s.loaded.Notes.Wait; last.Type == jobrecord.TypeAny && last.Timer == s.begin.Timer {
-		w.Timer = last.Timer // It is this run's message, so it is not stored any more.
-	}
+	w := jobrecord.Wait{Type: jobrecord.TypeAny, Name: s.wait.Name, Timer: s.chooseTimerName(ctx), Since: s.wait.Since, Until: s.wait.Deadline}
 	if poll := now.Add(pollInterval(now.Sub(w.Since))); len(s.wait.Jobs) > 0 && poll.Before(w.Until) {
 		w.Until = poll
 	}

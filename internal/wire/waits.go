@@ -14,6 +14,9 @@ const (
 // HeaderJobWait has the name of the timer that a job's message was last stored as.
 const HeaderJobWait = "Job-Wait"
 
+// HeaderTimerDue is on the message of a timer that a node has fired instead of the server. It has the timer's [HeaderSchedule].
+const HeaderTimerDue = "Catga-Timer-Due"
+
 // SchedulePurge is the [HeaderScheduleNext] that removes the schedule named in [HeaderScheduler].
 const SchedulePurge = "purge"
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/timers"
@@ -62,6 +63,13 @@ func (s *Store) PerformOrWarn(ctx context.Context, j *jobrecord.Record, e jobrec
 	if err := s.Perform(ctx, j, e); err != nil && s.cfg.Log != nil {
 		s.cfg.Log.Warn("cannot clean up after a job; jobs that wait for it may resume late", "id", j.ID, "err", err)
 	}
+}
+
+// MayReuseTimer is [timers.MayReuse].
+func (s *Store) MayReuseTimer(ctx context.Context, due time.Time) bool {
+	ctx, cancel := WithTimeout(ctx)
+	defer cancel()
+	return timers.MayReuse(ctx, s.cfg.NC, s.cfg.Cluster, due)
 }
 
 // FireTimers makes the named timers due. It stops at the first error, because the others would take as long to fail.

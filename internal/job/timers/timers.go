@@ -5,11 +5,13 @@ package timers
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/wire"
@@ -63,8 +65,21 @@ func FireMessage(ctx context.Context, js jetstream.JetStream, m read.Message) er
 			due.Header[name] = values
 		}
 	}
+	due.Header[wire.HeaderTimerDue] = m.Header[wire.HeaderSchedule]
 	_, err := write.Publish(ctx, js, due, write.IfRevisionOf(m.Seq, m.Subject))
 	return err
+}
+
+// MayReuse reports whether the next timer of a job may have the name of the one that has woken it. due is from the
+// [wire.HeaderTimerDue] of its message, or zero if the server has fired the timer.
+//
+// If a node has fired a timer that was due, the server may have collected it too. It then purges the name at some later time.
+func MayReuse(ctx context.Context, nc *nats.Conn, c wire.Cluster, due time.Time) bool {
+	if due.IsZero() {
+		return true
+	}
+	now, err := clock.Ask(ctx, nc, c.Stream(wire.Waits))
+	return err == nil && now.Before(due) // A new name is always safe.
 }
 
 // Remove deletes the named timer of a canceled job, if it exists. No later job uses that name.

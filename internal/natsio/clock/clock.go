@@ -47,6 +47,20 @@ func Sync(ctx context.Context, nc *nats.Conn, cluster wire.Cluster) error {
 	return nil
 }
 
+// Ask returns the time of the server that leads a stream, at some instant during the call. It is for decisions that must not
+// rest on an estimate, and retries while NATS is unavailable.
+func Ask(ctx context.Context, nc *nats.Conn, stream string) (now time.Time, err error) {
+	js, _ := jetstream.New(nc) // This fails only for an invalid option.
+	err = natsio.Retry(ctx, nc, func(ctx context.Context) error {
+		info, err := read.CurrentInfo(ctx, js, stream)
+		if err == nil {
+			now = info.TimeStamp
+		}
+		return err
+	})
+	return now, err
+}
+
 // observe takes the timestamp of a reply that has just arrived. It keeps an estimate that the reply does not contradict,
 // so a slow round trip cannot make a good one worse.
 func (c *Clock) observe(stamp time.Time, roundTrip time.Duration) {
