@@ -158,6 +158,29 @@ func TestRoundTripsOfMessages(t *testing.T) {
 	})
 }
 
+// Each limit includes one round trip for the size of LATER and the server's time, which a send without an ID takes too.
+func TestRoundTripsOfDelayedMessages(t *testing.T) {
+	runSite(t, func(s site) {
+		p := newPair(s)
+		ctx, n, later := s.ctx, p.client, cluster.After(time.Hour)
+		send := func(id string) error { return n.Send(ctx, cluster.Any(), probe{}, cluster.ID(id), later) }
+		sendBatch := func(id string) error {
+			return n.SendBatch(ctx, cluster.Any(), slices.Repeat([]cluster.Message{probe{}}, 32), cluster.ID(id), later)
+		}
+		s.check(errors.Join(send("pending"), sendBatch("pending")))
+		p.pinAll([]operation{
+			{"Send with a new ID", 2, func() error { return send(rand.Text()) }},
+			{"Send that replaces", 5, func() error { return send("pending") }},
+			{"SendBatch with new IDs", 2, func() error { return sendBatch(rand.Text()) }},
+			{"SendBatch that replaces", 5, func() error { return sendBatch("pending") }},
+		})
+		p.pin("Cancel", 5, func() func() error {
+			s.check(send("canceled"))
+			return func() error { return n.Cancel(ctx, "canceled") }
+		})
+	})
+}
+
 func TestRoundTripsOfJobs(t *testing.T) {
 	runSite(t, func(s site) {
 		p := newPair(s)

@@ -32,6 +32,8 @@ type Inspector struct {
 	DelayedSubject func(id string) string
 	// MakeDue makes a message in LATER due immediately. It returns false if the message is gone.
 	MakeDue func(context.Context, read.Message) (bool, error)
+	// GuardRemoval calls a function that removes messages from LATER, so that their firing cannot delete a later message.
+	GuardRemoval func(context.Context, []read.Message, func() (hasRemoved bool, err error)) error
 	// Ask calls the given nodes, and returns their answers and errors.
 	Ask func(ctx context.Context, ids []string, kind string, question []byte) (map[string][]byte, map[string]error, error)
 	// Handlers returns the members that handle a kind.

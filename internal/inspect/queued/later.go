@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/inspect/waiting"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -104,6 +105,44 @@ func (q *laterQueue) isHeld(ctx context.Context, m Message) (bool, error) {
 }
 
 func (q *laterQueue) remove(ctx context.Context, ms []Message) (int, error) {
+	if q.copies { // No later message has the subject of a copy.
+		return q.deleteMessages(ctx, ms)
+	}
+
+	// The messages that are due come last, or others would fall due and escape during the wait for their firing.
+	var pending, due []Message
+	now := clock.Of(q.NC).Now()
+	for _, m := range ms {
+		if m.Due.After(now) {
+			pending = append(pending, m)
+		} else {
+			due = append(due, m)
+		}
+	}
+
+	n, err := q.deleteGuarded(ctx, pending)
+	if err != nil {
+		return n, err
+	}
+	more, err := q.deleteGuarded(ctx, due)
+	return n + more, err
+}
+
+// deleteGuarded is deleteMessages for delayed messages, whose IDs can be used again.
+func (q *laterQueue) deleteGuarded(ctx context.Context, ms []Message) (n int, err error) {
+	stored := make([]read.Message, len(ms))
+	for i, m := range ms {
+		stored[i] = m.Message
+	}
+
+	err = q.GuardRemoval(ctx, stored, func() (_ bool, err error) {
+		n, err = q.deleteMessages(ctx, ms)
+		return true, err // A deletion whose reply was lost may not be counted.
+	})
+	return n, err
+}
+
+func (q *laterQueue) deleteMessages(ctx context.Context, ms []Message) (int, error) {
 	var seqs []uint64
 	dueTimes := map[uint64]time.Time{}
 	for _, m := range ms {

@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/outcome"
 )
@@ -16,6 +17,9 @@ import (
 // maxReservedBytes limits how much space a batch reserves in LATER before it stores the messages. A reservation is
 // forgotten when the stream's size is next read, so a large batch could otherwise overflow LATER and evict messages.
 const maxReservedBytes = 256 << 10
+
+// maxConcurrentReplacements limits the requests of one batch that wait in the queue of the server's API.
+const maxConcurrentReplacements = 256
 
 // SendBatch stores many messages. It returns nil if all of them were stored, and otherwise one error per message, as
 // [Store.Send] would return it.
@@ -83,12 +87,39 @@ func (s *Store) sendAll(ctx context.Context, ms []Message, needsOrder func(Messa
 		s.storeEach(ctx, b)
 	}
 	s.storeInOrder(ctx, inOrder)
+	s.replaceAllTaken(ctx, ms, out, errs)
 	for i, m := range ms {
 		if m.To == All && !m.isDelayed() && natsio.FullnessOf(errs[i]) == natsio.StreamFull {
 			errs[i] = s.putAtDestination(ctx, out[i])
 		}
 	}
 	return errs
+}
+
+// replaceAllTaken calls replaceIfTaken for the messages of a batch. Of several with the same subject, it stores only the last,
+// whose result the others share.
+func (s *Store) replaceAllTaken(ctx context.Context, ms []Message, out []*nats.Msg, errs []error) {
+	var taken []int
+	last := map[string]int{}
+	for i := range ms {
+		isTaken := natsio.IsRevisionConflict(errs[i])
+		if isTaken {
+			taken = append(taken, i)
+		}
+		if ms[i].mayReplace() && (isTaken || errs[i] == nil) {
+			last[out[i].Subject] = i
+		}
+	}
+
+	_ = flight.ForEach(maxConcurrentReplacements, len(taken), func(n int) error {
+		if i := taken[n]; last[out[i].Subject] == i {
+			errs[i] = s.replaceIfTaken(ctx, ms[i], out[i], errs[i])
+		}
+		return nil
+	})
+	for _, i := range taken {
+		errs[i] = errs[last[out[i].Subject]]
+	}
 }
 
 // writerOf returns the batch writer of the stream that stores a subject.
@@ -114,6 +145,8 @@ func (s *Store) storeEach(ctx context.Context, b batch) {
 			switch {
 			case a.Seq != 0, errors.Is(a.Err, outcome.ErrDuplicate):
 				*errs[i] = a.Err
+			case natsio.IsRevisionConflict(a.Err): // A delayed message has to replace another one.
+				*errs[i] = outcome.NotDelivered(a.Err)
 			case a.Lost() != nil && ctx.Err() != nil:
 				*errs[i] = outcome.Unknown(outcome.Ended(ctx))
 			case a.Err == nil, natsio.Code(a.Err) == natsio.CodeBusy: // The stream is slow or overloaded.

@@ -3,7 +3,6 @@ package msgstore
 import (
 	"cmp"
 	"context"
-	"time"
 
 	"github.com/catga/catga-go/internal/inspect/queued"
 	"github.com/catga/catga-go/internal/inspect/waiting"
@@ -53,7 +52,7 @@ func (s *Store) DelayedSubject(id string) string {
 // the original at the same moment, Forward deduplicates the two.
 func (s *Store) MakeDue(ctx context.Context, m read.Message) (ok bool, err error) {
 	due, attempts := replacementFor(m), 0
-	due.Header[wire.HeaderSchedule] = []string{wire.ScheduleAtPrefix + m.Time.UTC().Format(time.RFC3339Nano)}
+	due.Header[wire.HeaderSchedule] = []string{formatDueTime(m.Time)}
 	err = natsio.Retry(ctx, s.NC, func(ctx context.Context) error {
 		attempts++
 		_, err := s.publishOnce(ctx, due)

@@ -250,6 +250,9 @@ func (s *Store) changeRetention(ctx context.Context, info *laterInfo, schedule r
 	if wait := timeUntilFired(schedule, info.TimeStamp.Add(time.Since(info.readAt))); wait > 0 && !natsio.Sleep(ctx, wait) {
 		return ctx.Err()
 	}
+	if err := s.markCopy(ctx, m, schedule); err != nil {
+		return err
+	}
 	if err := s.replace(ctx, m); err != nil {
 		return err
 	}
