@@ -18,6 +18,7 @@ const forwardingPage = "docs/dashboard-api.md"
 // command or a link in its godoc. Those releases are still in use, so never remove an entry.
 var permanentCitations = []string{
 	forwardingPage,
+	"docs/backups.md#a-stream-has-no-leader",
 	"docs/backups.md#restore-one-state-store",
 	"docs/concepts.md#choose-between-similar-operations",
 	"docs/embedded.md#lost-quorum",
