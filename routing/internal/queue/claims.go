@@ -100,6 +100,24 @@ func addClaims(claimed map[uint64]bool, reply []byte) {
 	}
 }
 
+// claimOwnMessages adds the messages that this node holds to claimed. If its handlers saturate the CPU, its own answer to
+// askForClaims comes too late, and it would hand its running messages to other nodes.
+func (c *consumer) claimOwnMessages(ctx context.Context, claimed map[uint64]bool) error {
+	if c.exclusive { // A redelivery returns to this node, which recognizes it.
+		return nil
+	}
+
+	p := c.q.findPuller(c.base, c.name())
+	if p == nil {
+		return nil
+	}
+	return p.callOnLoop(ctx, func() {
+		for seq := range p.inFlight {
+			claimed[seq] = true
+		}
+	})
+}
+
 // claimMessages answers the question of askForClaims with as many in-flight messages as fit into one reply.
 func (p *puller) claimMessages(question *nats.Msg) {
 	if len(p.inFlight) == 0 {

@@ -2,6 +2,7 @@ package queue_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/natstest/testbed"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/msgstore"
@@ -51,6 +53,36 @@ func TestReleaseShortensOnlyUnclaimedDeadlines(t *testing.T) {
 
 		naks := must(q.NC.SubscribeSync("$JS.EVENT.ADVISORY.CONSUMER.MSG_NAKED.>"))
 		l.check(q.Release(t.Context(), "k"))
+		if nak, err := naks.NextMsg(time.Second); err == nil {
+			t.Errorf("the release has shortened the deadline of a running message: %s", nak.Data)
+		}
+	})
+}
+
+// To a node whose handlers saturate its CPU, its own claims come too late.
+func TestReleaseSparesOwnMessagesWithoutTheirClaims(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		server := must(testbed.Start(t.Context(), testbed.Config{}))
+		t.Cleanup(server.Close)
+		link := server.NewLink("busy")
+		store := must(msgstore.Open(t.Context(), natstest.Dial(t, "", nats.InProcessServer(link)), config{Node: "busy"}.store()))
+
+		var ran runs
+		q := queue.New(store, queue.Config{Kinds: map[string]*handler.Runner{"k": handler.New(blockingKind(&ran, nil))}})
+		defer func() { _ = q.Close() }()
+		if err := errors.Join(q.Prepare(t.Context()), q.Start(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		send(t, q, msgstore.Any, "running")
+		natstest.Eventually(t, "the message runs", func() bool { return ran.len() == 1 })
+
+		isQuestion := func(p testbed.Publish) bool { return strings.HasPrefix(p.Subject, q.Subject(wire.Touch.Relative("WORK"))) }
+		server.SetTrap(testbed.Trap{Link: link, Effect: testbed.LoseRequest, Match: isQuestion})
+		naks := must(server.Conn().SubscribeSync("$JS.EVENT.ADVISORY.CONSUMER.MSG_NAKED.>"))
+		if err := q.Release(t.Context(), "k"); err != nil {
+			t.Fatal(err)
+		}
+
 		if nak, err := naks.NextMsg(time.Second); err == nil {
 			t.Errorf("the release has shortened the deadline of a running message: %s", nak.Data)
 		}

@@ -81,16 +81,28 @@ func (q *Queue) Held(ctx context.Context, request queued.HeldRequest) (map[uint6
 	if request.Kind != "" {
 		base, name = msgstore.Work, q.Naming.WorkConsumer(request.Kind)
 	}
-	q.mu.Lock()
-	pullers := q.pullers
-	q.mu.Unlock()
-	i := slices.IndexFunc(pullers, func(p *puller) bool { return p.base == base && p.name() == name })
-	if i < 0 {
+
+	p := q.findPuller(base, name)
+	if p == nil {
 		return nil, nil
 	}
+
 	var held map[uint64]queued.Held
-	err := pullers[i].callOnLoop(ctx, func() { held = pullers[i].describeHeld(request.Drop) })
+	err := p.callOnLoop(ctx, func() { held = p.describeHeld(request.Drop) })
 	return held, err
+}
+
+// findPuller returns this node's puller of a consumer, or nil.
+func (q *Queue) findPuller(base, name string) *puller {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	for _, p := range q.pullers {
+		if p.base == base && p.name() == name {
+			return p
+		}
+	}
+	return nil
 }
 
 // callOnLoop calls f on the event loop and waits for it. It does nothing if the puller has exited.
