@@ -35,7 +35,7 @@ var unconfirmedUsers = map[string]string{
 	"provision.listNames":                 "the caller that returns a list confirms each stream of the cluster",
 	"provision.provisioner.lookUp":        "creating a stream that exists changes nothing",
 	"provision.provisioner.provisionOnce": "it uses only the error, which is confirmed",
-	"provision.requestUpdate":             "it is a write, and checkGrowth has asked about the other servers",
+	"provision.requestUpdate":             "it is a write, and checkServers has asked about the other servers",
 	"provision.streamExists":              "it polls",
 	"queue.Queue.lookForTimers":           "it polls",
 	"queue.consumer.shortenDeadlines":     "an old first sequence only widens the range",

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"sync/atomic"
 	"time"
 
@@ -15,7 +14,6 @@ import (
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/provision"
-	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -71,7 +69,7 @@ func (h *Headroom) MakeSpace(ctx context.Context, size int) error {
 		return last.err
 	}
 	_, err = h.raises.Do(ctx, struct{}{}, func() (none struct{}, err error) {
-		if err = h.raiseLimit(ctx, c.MaxBytes); err != nil && ctx.Err() == nil {
+		if err = h.raiseLimit(ctx, info); err != nil && ctx.Err() == nil {
 			err = fmt.Errorf("no space can be added for that: %s", err.Error()) // Callers must not mistake it for the write's error.
 			h.failure.Store(&raiseFailure{err, time.Now()})
 		}
@@ -81,31 +79,23 @@ func (h *Headroom) MakeSpace(ctx context.Context, size int) error {
 }
 
 // raiseLimit adds the headroom to a stream, unless its limit has changed meanwhile.
-func (h *Headroom) raiseLimit(ctx context.Context, limit int64) error {
+func (h *Headroom) raiseLimit(ctx context.Context, have *jetstream.StreamInfo) error {
 	nc := h.JS.Conn()
 	if subject := "$JS.API.STREAM.UPDATE." + h.Stream; !access.Allows(ctx, nc, subject) {
 		return fmt.Errorf("%w: allow this NATS user to publish to %s", natsio.ErrDenied, subject)
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout) // A late update would undo an operator's.
-	defer cancel()
-	info, err := read.CurrentInfo(ctx, h.JS, h.Stream)
-	if err != nil || info.Config.MaxBytes != limit {
-		return err
-	}
-
 	// The new limit is odd, so that it differs from any size that an operator sets later.
-	want := info.Config
-	want.MaxBytes = (limit + min(limit, 2*nc.MaxPayload())) | 1
-	want.Metadata = map[string]string{}
-	maps.Copy(want.Metadata, info.Config.Metadata)
-	want.Metadata[wire.StoreLimitMetadata] = fmt.Sprintf("%d/%d", limit, want.MaxBytes)
-	if _, err := provision.Reconfigure(ctx, h.JS, h.Cluster, info, want); err != nil {
-		return err
-	}
+	limit := have.Config.MaxBytes
+	raised := (limit + min(limit, 2*nc.MaxPayload())) | 1
 
-	h.Log.Warn("a state store is full, so its size limit was raised for values that do not grow; "+
-		"the old limit still applies to the others until you set one with `catga streams set`",
-		"stream", h.Stream, "limit", limit, "raised", want.MaxBytes)
-	return nil
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	defer cancel()
+	isRaised, err := provision.Raise(ctx, h.JS, h.Cluster, have, wire.StoreLimitMetadata, raised)
+	if isRaised {
+		h.Log.Warn("a state store is full, so its size limit was raised for values that do not grow; "+
+			"the old limit still applies to the others until you set one with `catga streams set`",
+			"stream", h.Stream, "limit", limit, "raised", raised)
+	}
+	return err
 }

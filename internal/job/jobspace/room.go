@@ -3,8 +3,6 @@ package jobspace
 import (
 	"context"
 	"errors"
-	"fmt"
-	"maps"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -97,7 +95,7 @@ func (s *Space) updateLimit(ctx context.Context, u usage) bool {
 	if err != nil || !s.bucket.mayRequest(ctx, "$JS.API.STREAM.UPDATE."+s.bucket.name()) {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout) // A late update would undo an operator's.
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
 	for _, raised := range raisedLimits(u.limit) {
 		info, err := read.CurrentInfo(ctx, js, s.bucket.name())
@@ -107,20 +105,18 @@ func (s *Space) updateLimit(ctx context.Context, u usage) bool {
 		if info.Config.MaxBytes != u.limit { // Somebody else has changed it, or another limit was reached.
 			return info.Config.MaxMsgs <= 0
 		}
-		want := info.Config
-		want.MaxBytes = raised
-		want.Metadata = map[string]string{}
-		maps.Copy(want.Metadata, info.Config.Metadata)
-		want.Metadata[wire.JobLimitMetadata] = fmt.Sprintf("%d/%d", u.limit, raised)
-		_, err = provision.Reconfigure(ctx, js, s.cfg.Cluster, info, want)
+
+		isRaised, err := provision.Raise(ctx, js, s.cfg.Cluster, info, wire.JobLimitMetadata, raised)
 		if errors.Is(err, outcome.ErrWouldDiscard) {
 			s.cfg.Log.Warn("the jobs bucket is full, and its size limit cannot be raised safely", "err", err)
 			return false
 		}
-		if err == nil {
+		if isRaised {
 			s.cfg.Log.Warn("the jobs bucket is full, so its size limit was raised for accepted jobs to finish; "+
 				"the old limit still applies to new jobs until you set one with `catga streams set jobs --max-bytes`",
 				"stream", s.bucket.name(), "limit", u.limit, "raised", raised)
+		}
+		if err == nil {
 			return true
 		}
 	}

@@ -1,13 +1,12 @@
 package jobspace
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
-	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/internal/natsio/provision"
 )
 
 const (
@@ -63,7 +62,7 @@ func unknownUsage() usage { return usage{limit: unlimited, capacity: unlimited} 
 func usageOf(info *jetstream.StreamInfo) usage {
 	c, state := info.Config, info.State
 	u := usage{
-		bytes: int64(state.Bytes), limit: Limit(c.MaxBytes, c.Metadata), capacity: c.MaxBytes,
+		bytes: int64(state.Bytes), limit: provision.NominalLimit(c.MaxBytes, c.Metadata), capacity: c.MaxBytes,
 		entries: int64(state.Msgs), firstSeq: state.FirstSeq, lastSeq: state.LastSeq, now: info.TimeStamp,
 	}
 	if c.MaxBytes <= 0 { // An operator has removed the limit while nodes were running.
@@ -75,16 +74,6 @@ func usageOf(info *jetstream.StreamInfo) usage {
 		u.limit = min(u.limit, u.capacity)
 	}
 	return u
-}
-
-// Limit returns the size limit that applies to new jobs, given the limit and the metadata of the bucket. It is lower
-// than maxBytes if a node has raised that, until an operator sets another limit.
-func Limit(maxBytes int64, metadata map[string]string) int64 {
-	var limit, raised int64
-	if _, err := fmt.Sscanf(metadata[wire.JobLimitMetadata], "%d/%d", &limit, &raised); err != nil || raised != maxBytes {
-		return maxBytes
-	}
-	return limit
 }
 
 // roomyBytes is the space that data may take which jobs can do without.

@@ -5,113 +5,98 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
-	"time"
+	"maps"
+	"reflect"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
-	"github.com/catga/catga-go/internal/natsio/replicas"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// An update of a replicated stream is not atomic. The leader of the JetStream cluster checks a new size against its own
-// storage only, and then each replica applies it or not. A replica that refuses keeps the old size, so it evicts what the
-// others accept, and its server reports itself as unhealthy, even after a restart. The client gets the first reply only,
-// which may be a success. The servers therefore have to be asked before a stream grows.
+// replicaRefusalType is the type of the reply to an update that was committed, but has failed on a replica.
+const replicaRefusalType = "io.nats.jetstream.api.v1.stream_create_response"
 
-const (
-	// maxReplicas is the most that NATS allows.
-	maxReplicas = 5
-	// usageReportDelay is how late the leader of a JetStream cluster can learn that a server has freed storage.
-	usageReportDelay = 1500 * time.Millisecond
-	// replicaRefusalType is the type of the reply to an update that was committed, but has failed on a replica.
-	replicaRefusalType = "io.nats.jetstream.api.v1.stream_create_response"
-)
+// ErrUnchanged is what [Change.Edit] returns if the stream needs no change.
+var ErrUnchanged = errors.New("the stream needs no change")
 
-// Reconfigure replaces the configuration of a stream, unless one of its servers may be unable to reserve the new size.
-func Reconfigure(
-	ctx context.Context, js jetstream.JetStream, c wire.Cluster, have *jetstream.StreamInfo, want jetstream.StreamConfig,
-) (*jetstream.StreamInfo, error) {
-	if err := checkGrowth(ctx, js, c, have, want); err != nil {
-		return nil, err
-	}
-	return updateConfig(ctx, js, have.Config, want)
-}
+var errOutdated = errors.New("somebody else has changed the stream")
 
-// checkGrowth fails if a server cannot reserve what want adds to a replicated stream. The error wraps
-// [outcome.ErrWouldDiscard] if that is unknown because a server is down.
+// Change is the only way in which a node edits a stream. It works around two properties of NATS:
 //
-// Only the system account can read the storage of a server, but NATS considers every server when it places a new stream,
-// and names all reasons if it finds too few. With fewer than maxReplicas servers, the request is a dry run.
-func checkGrowth(
-	ctx context.Context, js jetstream.JetStream, c wire.Cluster, have *jetstream.StreamInfo, want jetstream.StreamConfig,
-) error {
-	growth := want.MaxBytes - max(have.Config.MaxBytes, 0)
-	if growth <= 0 || have.Cluster == nil || len(have.Cluster.Replicas) == 0 {
-		return nil
-	}
-	probe := jetstream.StreamConfig{
-		Name: c.StorageProbe(), MaxBytes: growth, Storage: want.Storage, Replicas: maxReplicas,
-		Placement: &jetstream.Placement{Cluster: have.Cluster.Name},
-	}
-	if want.Placement != nil {
-		probe.Placement.Tags = want.Placement.Tags
-	}
-	if !access.Allows(ctx, js.Conn(), access.StorageProbe(c)...) {
-		return nil
-	}
-	err := natsio.Retry(ctx, js.Conn(), func(ctx context.Context) error { return placeProbe(ctx, js, probe) })
-	return judgePlacement(err, replicas.OfStream(have), want)
+//   - An update is not atomic. Each replica applies it or not, and the client gets only the first reply. The servers are
+//     therefore asked first, as preflight.go describes.
+//   - An update is unconditional, and replaces the whole configuration. An outdated one restores an old size, and NATS then
+//     discards the messages that exceed it. Every attempt therefore follows a read that finds the stream unchanged.
+type Change struct {
+	// Cluster names the probe.
+	Cluster wire.Cluster
+	// Edit modifies want, which begins as a copy of have.Config. It runs again if somebody else changes the stream.
+	Edit func(have *jetstream.StreamInfo, want *jetstream.StreamConfig) error
+	// Force applies the change although a replica may refuse it.
+	Force bool
 }
 
-// placeProbe asks NATS to create a stream, and deletes it if it exists afterwards.
-func placeProbe(ctx context.Context, js jetstream.JetStream, probe jetstream.StreamConfig) error {
-	_, err := js.CreateStream(ctx, probe)
-	isTaken := errors.Is(err, jetstream.ErrStreamNameAlreadyInUse)
-	if err != nil && !isTaken {
-		return access.ExplainTimeout(js.Conn(), err, "$JS.API.STREAM.CREATE."+probe.Name)
+// Apply changes the stream that have describes, and returns its new state. The error wraps [outcome.ErrWouldDiscard] if
+// Force would overrule it.
+func (c Change) Apply(ctx context.Context, js jetstream.JetStream, have *jetstream.StreamInfo) (*jetstream.StreamInfo, error) {
+	for {
+		want := have.Config
+		want.Metadata = map[string]string{}
+		maps.Copy(want.Metadata, have.Config.Metadata)
+
+		if err := c.Edit(have, &want); err != nil {
+			return have, outcome.Ignore(err, ErrUnchanged)
+		}
+
+		err := c.checkServers(ctx, js, have, want)
+		isOverruled := c.Force && errors.Is(err, outcome.ErrWouldDiscard)
+		if err != nil && !isOverruled {
+			return nil, err
+		}
+
+		have, err = replaceConfig(ctx, js, have.Config, want)
+		if !errors.Is(err, errOutdated) {
+			return have, err
+		}
 	}
-	if err := js.DeleteStream(ctx, probe.Name); err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
+}
+
+// replaceConfig changes a stream from old to want. If it no longer has old, the result is its state and errOutdated. If a
+// replica refuses to grow, replaceConfig restores the others.
+func replaceConfig(ctx context.Context, js jetstream.JetStream, old, want jetstream.StreamConfig) (*jetstream.StreamInfo, error) {
+	var reply updateReply
+	var changed *jetstream.StreamInfo
+	err := natsio.Retry(ctx, js.Conn(), func(ctx context.Context) error {
+		now, err := read.CurrentInfo(ctx, js, old.Name)
+		if err != nil {
+			return err
+		}
+		if !reflect.DeepEqual(now.Config, old) {
+			changed = now
+			return nil
+		}
+
+		reply, err = requestUpdate(ctx, js, want)
+		if cannotReserve(err) { // A lack of space looks like an outage, but retrying cannot help.
+			return nil
+		}
 		return err
-	}
-	if isTaken { // An interrupted check has left its probe behind.
-		return placeProbe(ctx, js, probe)
-	}
-	return nil
-}
+	})
 
-// judgePlacement turns the result of placeProbe into that of checkGrowth.
-func judgePlacement(err error, group replicas.Group, want jetstream.StreamConfig) error {
 	switch {
-	case err == nil || !natsio.IsPermanent(err):
-		return err
-	case natsio.Code(err) != codeNoPeers: // The account's limits or permissions forbid the probe.
-		return nil
-	case cannotReserve(err):
-		return explainNoSpace(err, want)
-	case strings.Contains(err.Error(), "peer offline") && !group.All(replicas.Follower.IsCurrent):
-		return fmt.Errorf("%w: a NATS server of %s is down, and may not have %d bytes for it: start the server, "+
-			"or force the change", outcome.ErrWouldDiscard, want.Name, want.MaxBytes)
+	case err != nil:
+		return nil, err
+	case changed != nil:
+		return changed, errOutdated
+	case reply.Error == nil:
+		return reply.StreamInfo, nil
 	}
-	return nil
-}
 
-func explainNoSpace(err error, want jetstream.StreamConfig) error {
-	return fmt.Errorf("NATS does not have %d bytes for %s: shrink other streams, or raise the storage limit of "+
-		"the account or of each server (%w)", want.MaxBytes, want.Name, err)
-}
-
-// updateConfig changes a stream from old to want. If a replica refuses to grow, it restores the others.
-func updateConfig(ctx context.Context, js jetstream.JetStream, old, want jetstream.StreamConfig) (*jetstream.StreamInfo, error) {
-	reply, err := requestUpdate(ctx, js, want)
-	if !cannotReserve(err) {
-		return reply.StreamInfo, err
-	}
-	refusal := explainNoSpace(err, want)
+	refusal := explainNoSpace(reply.Error, want)
 	if reply.Type != replicaRefusalType {
 		return nil, refusal
 	}
@@ -131,6 +116,7 @@ func restoreConfig(ctx context.Context, js jetstream.JetStream, old jetstream.St
 		if old.MaxBytes > 0 && int64(now.State.Bytes) > old.MaxBytes { // NATS would discard what was stored meanwhile.
 			old.MaxBytes = neededBytes(now)
 		}
+
 		_, err = requestUpdate(ctx, js, old)
 		return err
 	})
@@ -143,27 +129,21 @@ type updateReply struct {
 	Error *jetstream.APIError `json:"error"`
 }
 
-// requestUpdate sends an update, with retries.
+// requestUpdate makes one attempt to update a stream.
 func requestUpdate(ctx context.Context, js jetstream.JetStream, c jetstream.StreamConfig) (reply updateReply, err error) {
-	subject := "$JS.API.STREAM.UPDATE." + c.Name
 	request, err := json.Marshal(c)
 	if err != nil {
 		return reply, err
 	}
-	err = natsio.Retry(ctx, js.Conn(), func(ctx context.Context) error {
-		reply = updateReply{}
-		m, err := js.Conn().RequestWithContext(ctx, subject, request)
-		if err != nil {
-			return access.ExplainTimeout(js.Conn(), err, subject)
-		}
-		// A lack of space looks like an outage, but retrying cannot help.
-		if err := json.Unmarshal(m.Data, &reply); err != nil || reply.Error == nil || cannotReserve(reply.Error) {
-			return err
-		}
-		return reply.Error
-	})
-	if err == nil && reply.Error != nil {
-		return reply, reply.Error
+
+	subject := "$JS.API.STREAM.UPDATE." + c.Name
+	m, err := js.Conn().RequestWithContext(ctx, subject, request)
+	if err != nil {
+		return reply, access.ExplainTimeout(js.Conn(), err, subject)
 	}
-	return reply, err
+
+	if err := json.Unmarshal(m.Data, &reply); err != nil || reply.Error == nil {
+		return reply, err
+	}
+	return reply, reply.Error
 }

@@ -23,22 +23,25 @@ func TestJudgePlacement(t *testing.T) {
 	}
 	small := noPeers(", insufficient storage")
 	for name, c := range map[string]struct {
-		err    error
-		isDown bool
-		want   error
+		err       error
+		isDown    bool
+		keepsSize bool
+		want      error
 	}{
-		"five servers with space":  {},
-		"three servers with space": {err: noPeers("")},
-		"small server":             {err: small, want: small},
-		"known replica is down":    {err: noPeers(""), isDown: true},
-		"unknown replica is down":  {err: noPeers(", peer offline"), isDown: true, want: outcome.ErrWouldDiscard},
-		"another server is down":   {err: noPeers(", peer offline")},
-		"limit of the account":     {err: &jetstream.APIError{Code: 500, ErrorCode: 10047}},
-		"no permission":            {err: natsio.ErrDenied},
-		"no answer":                {err: natsio.ErrNoAnswer, want: natsio.ErrNoAnswer},
+		"five servers with space":                {},
+		"three servers with space":               {err: noPeers("")},
+		"small server":                           {err: small, want: small},
+		"known replica is down":                  {err: noPeers(""), isDown: true},
+		"unknown replica is down":                {err: noPeers(", peer offline"), isDown: true, want: outcome.ErrWouldDiscard},
+		"overbooked server":                      {err: small, keepsSize: true, want: ErrOverbooked},
+		"same size beside a server that is down": {err: noPeers(", peer offline"), isDown: true, keepsSize: true},
+		"another server is down":                 {err: noPeers(", peer offline")},
+		"limit of the account":                   {err: &jetstream.APIError{Code: 500, ErrorCode: 10047}},
+		"no permission":                          {err: natsio.ErrDenied},
+		"no answer":                              {err: natsio.ErrNoAnswer, want: natsio.ErrNoAnswer},
 	} {
 		group := &jetstream.ClusterInfo{Replicas: []*jetstream.PeerInfo{{Current: !c.isDown}}}
-		if got := judgePlacement(c.err, replicas.OfStream(&jetstream.StreamInfo{Cluster: group}), jetstream.StreamConfig{}); !errors.Is(got, c.want) {
+		if got := judgePlacement(c.err, replicas.OfStream(&jetstream.StreamInfo{Cluster: group}), jetstream.StreamConfig{}, !c.keepsSize); !errors.Is(got, c.want) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}
@@ -69,7 +72,7 @@ func TestRefusedGrowthIsUndone(t *testing.T) {
 				if json.Unmarshal(m.Data, &update) == nil {
 					sizes = append(sizes, update.MaxBytes)
 				}
-				reply := fmt.Appendf(nil, `{"state":{"bytes":%d}}`, c.stored)
+				reply := fmt.Appendf(nil, `{"config":{"name":"S","max_bytes":100},"state":{"bytes":%d}}`, c.stored)
 				if update.MaxBytes > 500 {
 					reply = fmt.Appendf(nil, `{"type":%q,"error":{"code":500,"err_code":10047}}`, c.refusalType)
 				}
@@ -80,7 +83,7 @@ func TestRefusedGrowthIsUndone(t *testing.T) {
 				t.Fatal(err)
 			}
 			old := jetstream.StreamConfig{Name: "S", MaxBytes: 100}
-			_, err = updateConfig(t.Context(), js, old, jetstream.StreamConfig{Name: "S", MaxBytes: 1000})
+			_, err = replaceConfig(t.Context(), js, old, jetstream.StreamConfig{Name: "S", MaxBytes: 1000})
 			if !cannotReserve(err) || !slices.Equal(sizes, c.want) {
 				t.Errorf("%s: got the updates %v and %v, want %v and the refusal", name, sizes, err, c.want)
 			}

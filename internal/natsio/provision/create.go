@@ -133,11 +133,11 @@ func (a *provisioner) shrinkCreated(ctx context.Context, sizes map[string]int64)
 
 		c.MaxBytes = sizes[c.Name]
 		a.existing[c.Name] = *c
-		err := a.sendRequest(ctx, "$JS.API.STREAM.UPDATE."+c.Name, func(ctx context.Context) error {
-			_, err := a.js.UpdateStream(ctx, *c)
-			return err
-		})
+		have, err := Describe(ctx, a.js, c.Name)
 		if err != nil {
+			return err
+		}
+		if _, err := Update(ctx, a.js, a.Cluster, have, Limits{MaxBytes: c.MaxBytes}, true); err != nil {
 			return err
 		}
 		hasShrunk = true

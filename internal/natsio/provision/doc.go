@@ -8,7 +8,7 @@
 //   - plan.go divides the storage among all streams of a cluster. claims.go and size.go say what each stream wants,
 //     survey.go reads which ones exist, and measure.go finds out how much storage the servers have.
 //   - limits.go validates the limits that users choose, and update.go changes them on an existing stream.
-//   - grow.go keeps the replicas of a stream at the same size.
+//   - change.go makes every change of a stream, and preflight.go asks its servers first.
 //   - layout.go turns an entry of wire.Layout into a stream configuration, and compare.go checks an existing one.
 //   - filesystem.go probes which file names the server can store, and naming.go chooses consumer names that fit.
 //   - elsewhere.go detects a second JetStream that stores the same messages.

@@ -27,14 +27,26 @@ func LimitsOf(c jetstream.StreamConfig) Limits {
 	return Limits{orUnlimited(c.MaxBytes), orUnlimited(c.MaxAge), orUnlimited(c.MaxMsgsPerSubject)}
 }
 
-// NominalLimit returns the size limit that applies to new keys and growing values, given the limit and the metadata of a
-// stream. It is lower than maxBytes once a node has enlarged a full state store, until an operator sets another limit.
+// NominalLimit returns the size limit that applies to new keys, growing values and new jobs, given the limit and the metadata
+// of a stream. It is lower than maxBytes after [Raise], until an operator sets another limit.
 func NominalLimit(maxBytes int64, metadata map[string]string) int64 {
-	var nominal, raised int64
-	if _, err := fmt.Sscanf(metadata[wire.StoreLimitMetadata], "%d/%d", &nominal, &raised); err != nil || raised != maxBytes {
-		return maxBytes
+	for _, key := range []string{wire.StoreLimitMetadata, wire.JobLimitMetadata} {
+		if nominal, raised := parseSizes(metadata[key]); nominal > 0 && raised == maxBytes {
+			return nominal
+		}
 	}
-	return nominal
+	return maxBytes
+}
+
+// parseSizes returns the two numbers of a text such as "1024/2048", or zeros.
+func parseSizes(text string) (first, second int64) {
+	if text == "" {
+		return 0, 0
+	}
+	if _, err := fmt.Sscanf(text, "%d/%d", &first, &second); err != nil {
+		return 0, 0
+	}
+	return first, second
 }
 
 func orUnlimited[T ~int64](limit T) T {

@@ -32,7 +32,7 @@ func ChooseNaming(
 	}
 	// The probe uses another stream, so that no other node mistakes its consumers for those of an existing cluster.
 	if work.State.Consumers == 0 && rejectsWindowsNames(ctx, js, c.Stream(wire.Mail), node) {
-		return wire.PortableNaming, recordNaming(ctx, js, o, work.Config, wire.PortableNaming)
+		return wire.PortableNaming, recordNaming(ctx, js, o, work, wire.PortableNaming)
 	}
 	var consumers []string
 	for _, kind := range kinds {
@@ -49,17 +49,19 @@ func ChooseNaming(
 }
 
 // recordNaming adds a scheme to the metadata of a stream.
-func recordNaming(ctx context.Context, js jetstream.JetStream, o Options, cfg jetstream.StreamConfig, naming wire.Naming) error {
+func recordNaming(ctx context.Context, js jetstream.JetStream, o Options, work *jetstream.StreamInfo, naming wire.Naming) error {
+	name := work.Config.Name
 	if o.NoProvision {
 		return fmt.Errorf("%w: %s: the NATS server's file system needs other consumer names: unset Config.NoProvision, or "+
-			"fix it with: nats stream edit %s --metadata=%s=%s --force", natsio.ErrDiffers, cfg.Name, cfg.Name, wire.NamingKey, naming)
+			"fix it with: nats stream edit %s --metadata=%s=%s --force", natsio.ErrDiffers, name, name, wire.NamingKey, naming)
 	}
-	metadata := map[string]string{}
-	maps.Copy(metadata, cfg.Metadata)
-	maps.Copy(metadata, naming.Metadata())
-	cfg.Metadata = metadata
-	if _, err := requestUpdate(ctx, js, cfg); err != nil {
-		return fmt.Errorf("record the scheme for consumer names in stream %s: %w", cfg.Name, err)
+
+	record := func(_ *jetstream.StreamInfo, want *jetstream.StreamConfig) error {
+		maps.Copy(want.Metadata, naming.Metadata())
+		return nil
+	}
+	if _, err := (Change{Cluster: o.Cluster, Edit: record}).Apply(ctx, js, work); err != nil {
+		return fmt.Errorf("record the scheme for consumer names in stream %s: %w", name, err)
 	}
 	return nil
 }
