@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/policy/cron"
 	"github.com/catga/catga-go/internal/risk"
@@ -174,12 +175,11 @@ func (s *Store) allowExpiry(ctx context.Context, info *laterInfo) error {
 	// Half of RequestTimeout leaves the caller time to store the schedule if this node may not update the stream.
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout/2)
 	defer cancel()
-	config := info.Config
-	config.AllowMsgTTL = true
-	if _, err := s.JS.UpdateStream(ctx, config); err != nil {
+	if _, err := provision.Enable(ctx, s.JS, s.names, &info.StreamInfo, provision.Features{TTLs: true}); err != nil {
 		return err
 	}
-	info.Config = config
+
+	info.Config.AllowMsgTTL = true
 	return nil
 }
 
