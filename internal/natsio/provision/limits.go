@@ -11,6 +11,8 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
+// This file has no clock and does no I/O.
+
 // minAge is the length of the deduplication window, which NATS shortens to the age limit of a stream.
 const minAge = 2 * time.Minute
 
