@@ -27,8 +27,13 @@ func stateKey(key string) string { return wire.Cluster("shop").StateBucket("acco
 
 func newCutBucket(t *testing.T, key string) cutBucket {
 	t.Helper()
+	return newCutStream(t, key, wire.Cluster("shop").StateBucket("accounts").Stream())
+}
+
+func newCutStream(t *testing.T, key, name string) cutBucket {
+	t.Helper()
 	b := newBucket(t, key)
-	b.config.Name = wire.Cluster("shop").StateBucket("accounts").Stream()
+	b.config.Name = name
 	b.config.Subjects = []string{stateKey(">")}
 	b.config.AllowAtomicPublish = true
 	b.runAndCrash(func() {
@@ -268,6 +273,20 @@ func TestBatchThatCannotBeCompletedIsDamage(t *testing.T) {
 			b.runAndCrash(func() { b.expectRevisions(c.wantAccepted) })
 			b.run(func() { b.expectRevisions(c.wantAccepted) })
 		})
+	}
+}
+
+// A full disk leaves a part of a batch, first with the staged copy and after the next start without it.
+func TestPartOfABatchOfJobsNeedsNoRepair(t *testing.T) {
+	natstest.Scenario(t)
+	b := newCutStream(t, "", wire.Cluster("shop").Stream(wire.Jobs))
+	b.files.appendMessages(4, b.stage("x", "new=0 kept=2 commit")[0])
+
+	for _, state := range []string{"with", "without"} {
+		if _, _, stream := b.check(); len(stream.Damage)+len(stream.redo.messages) > 0 {
+			t.Errorf("%s the staged copy: got the damage %v and %d writes, want none", state, stream.Damage, len(stream.redo.messages))
+		}
+		must(0, os.RemoveAll(b.files.resolve(b.stagedDir("x").dir)))
 	}
 }
 
