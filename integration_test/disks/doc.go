@@ -4,11 +4,11 @@
 //
 // The differential test compares the check of the files with a plain nats-server. Run it for each new server version:
 //
-//	tools/with-nats latest go test -tags long ./integration_test/disks -long -run PlainServer -rounds 500 -timeout 1h
+//	tools/with-nats latest go test -tags long ./integration_test/disks -long -run PlainServer -rounds 400 -timeout 1h
 //
 // Another test kills embedded and stock servers, after which nothing that was gone may return.
 //
 // The tests that mount file systems also need the tag hosts, Linux, root and mkfs.ext4. This makes 200 power cuts:
 //
-//	go test -tags hosts -exec 'unshare -m' ./integration_test/disks -run PowerCutsLoseNoValue -rounds 50 -timeout 1h -v
+//	go test -tags hosts -exec 'unshare -m' ./integration_test/disks -run PowerCutsLoseNoValue -rounds 40 -timeout 1h -v
 package disks

@@ -148,6 +148,13 @@ func joinAddrs(all []*machine) string {
 }
 
 func start(machines ...*machine) {
+	launch(machines...)
+	for _, m := range machines {
+		m.awaitLog(readyLine)
+	}
+}
+
+func launch(machines ...*machine) {
 	for _, m := range machines {
 		log := new(natstest.Transcript)
 		cmd := natstest.Command(context.Background())
@@ -155,9 +162,6 @@ func start(machines ...*machine) {
 		cmd.Stderr = log
 		m.log = log
 		m.process = natstest.SpawnFunc(m.t, cmd, func(line string) { log.Println(line) })
-	}
-	for _, m := range machines {
-		m.awaitLog(readyLine)
 	}
 }
 

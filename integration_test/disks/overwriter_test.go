@@ -5,6 +5,7 @@ package disks
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -21,7 +22,7 @@ import (
 	"github.com/catga/catga-go/state"
 )
 
-// overwriteCommand is the first argument of a program that keeps overwriting values on a standalone server. Its workloads
+// overwriteCommand is the first argument of a program that keeps overwriting values in streams without replicas. Its workloads
 // fill a block of the stream within about a second.
 const overwriteCommand = "overwrite"
 
@@ -43,14 +44,14 @@ func overwriteForever(workload string) {
 	cfg := must(embedded.ConfigFromEnv())
 	cfg.Log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	srv := must(embedded.Start(ctx, cfg))
-	node := must(cluster.New(srv.Conn(), cluster.Config{Cluster: "shop", Log: slog.New(slog.DiscardHandler)}))
+	js := must(jetstream.New(srv.Conn()))
 
 	if workload == "jobs" {
-		runSleepingJobs(ctx, node, must(jetstream.New(srv.Conn())))
+		runSleepingJobs(ctx, js)
 		return
 	}
 
-	store := must(state.Open[page](ctx, node, overwrittenStore))
+	store := must(state.Open[page](ctx, newUnreplicatedNode(js), overwrittenStore))
 	found := map[string]int{}
 	for key, p := range must(store.All(ctx)) {
 		found[key] = p.Edition
@@ -69,6 +70,10 @@ func overwriteForever(workload string) {
 		go overwriteAlone(ctx, store, key)
 	}
 	select {}
+}
+
+func newUnreplicatedNode(js jetstream.JetStream) *cluster.Node {
+	return must(cluster.New(js.Conn(), cluster.Config{Cluster: "shop", Replicas: 1, Log: slog.New(slog.DiscardHandler)}))
 }
 
 func nextPage(p page) page { return page{p.Edition + 1, strings.Repeat("x", overwrittenBytes)} }
@@ -106,26 +111,44 @@ type reminder struct{ Text string }
 
 func (reminder) Kind() string { return "reminder" }
 
-// runSleepingJobs starts waves of jobs that wake up together. The version of a job is 1 if its record exists.
-func runSleepingJobs(ctx context.Context, node *cluster.Node, js jetstream.JetStream) {
-	jobs.Handle(node, func(ctx context.Context, _ *cluster.Msg[reminder]) (string, error) {
-		for n := range 3 {
-			if err := jobs.Sleep(ctx, fmt.Sprint("pause ", n), time.Second); err != nil {
-				return "", err
-			}
+func remind(ctx context.Context, _ *cluster.Msg[reminder]) (string, error) {
+	for n := range 3 {
+		if err := jobs.Sleep(ctx, fmt.Sprint("pause ", n), time.Second); err != nil {
+			return "", err
 		}
-		return "sent", nil
-	}, cluster.Concurrency(256))
+	}
+	return "sent", nil
+}
 
+// joinBesideJobs creates the jobs bucket again until a cluster has placed it on the server of this process.
+func joinBesideJobs(ctx context.Context, js jetstream.JetStream) *cluster.Node {
+	name := wire.Cluster("shop").Stream(wire.Jobs)
+	for {
+		node := newUnreplicatedNode(js)
+		jobs.Handle(node, remind, cluster.Concurrency(256))
+		must(0, node.Join(ctx))
+		must(0, jobs.StartBatch(ctx, node, []jobs.BatchItem{{ID: rand.Text(), Message: reminder{}}}))
+		if must(js.Stream(ctx, name)).CachedInfo().Cluster.Leader == js.Conn().ConnectedServerName() {
+			return node
+		}
+
+		must(0, node.Close())
+		must(0, js.DeleteStream(ctx, name))
+	}
+}
+
+// runSleepingJobs starts waves of jobs that wake up together. The version of a job is 1 if its record exists.
+func runSleepingJobs(ctx context.Context, js jetstream.JetStream) {
 	found := map[string]int{}
-	if stream, err := js.Stream(ctx, wire.Cluster("shop").Stream(wire.Jobs)); err == nil { // The first run has none.
-		for subject := range must(stream.Info(ctx, jetstream.WithSubjectFilter(">"))).State.Subjects {
+	stream, err := js.Stream(ctx, wire.Cluster("shop").Stream(wire.Jobs))
+	if !errors.Is(err, jetstream.ErrStreamNotFound) { // The first run has none.
+		for subject := range must(must(stream, err).Info(ctx, jetstream.WithSubjectFilter(">"))).State.Subjects {
 			found[subject[strings.LastIndex(subject, ".")+1:]] = 1
 		}
 	}
 	natstest.Report(versionReport{Versions: found})
-	must(0, node.Join(ctx))
 
+	node := joinBesideJobs(ctx, js)
 	for range time.Tick(time.Second) {
 		started := map[string]int{}
 		var items []jobs.BatchItem

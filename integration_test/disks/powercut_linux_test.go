@@ -39,20 +39,30 @@ func TestPowerCutsLoseNoValue(t *testing.T) {
 	shop := wire.Cluster("shop")
 	accounts := shop.StateBucket(overwrittenStore).Stream()
 
-	for n, c := range []struct{ workload, stream, key string }{
-		{"transactions", accounts, ""},
-		{"transactions", accounts, "a secret that encrypts the store"},
-		{"updates", accounts, ""},
-		{"jobs", shop.Stream(wire.Jobs), ""},
+	for n, c := range []struct {
+		name, workload, stream, key string
+		servers                     int
+	}{
+		{"transactions", "transactions", accounts, "", 1},
+		{"encrypted transactions", "transactions", accounts, "a secret that encrypts the store", 1},
+		{"updates", "updates", accounts, "", 1},
+		{"jobs", "jobs", shop.Stream(wire.Jobs), "", 1},
+		{"jobs with one replica in a cluster", "jobs", shop.Stream(wire.Jobs), "", 3}, // Such a state store refuses transactions.
 	} {
-		t.Run(fmt.Sprintf("%s/encrypted=%v", c.workload, c.key != ""), func(t *testing.T) {
-			v := newVictim(t, c.workload, c.stream, c.key)
+		t.Run(c.name, func(t *testing.T) {
+			machines := newMachines(t, c.servers)
+			v := newVictim(machines[0], c.workload, c.stream, c.key)
+			for _, peer := range machines[1:] {
+				peer.env = append(peer.env, "CATGA_MAX_STORE=1GB") // A new stream goes to the server with the most free storage.
+				launch(peer)
+			}
+
 			random := newRand(t, n)
 			for round := range *rounds {
 				v.start()
 				v.awaitInstant(round, random)
 				v.cutPower(random.IntN(4) > 0)
-				if round%5 == 0 {
+				if round%5 == 0 && c.servers == 1 {
 					v.startOnFullDisk()
 				}
 			}
@@ -77,13 +87,12 @@ type victim struct {
 	isWriting    bool // The latest process has reported an acknowledgement.
 }
 
-func newVictim(t *testing.T, workload, stream, key string) *victim {
-	t.Helper()
+func newVictim(m *machine, workload, stream, key string) *victim {
 	v := &victim{
-		machine:      newMachines(t, 1)[0],
+		machine:      m,
 		workload:     workload,
 		key:          key,
-		image:        filepath.Join(t.TempDir(), "image"),
+		image:        filepath.Join(m.t.TempDir(), "image"),
 		acknowledged: map[string]int{},
 	}
 	if key != "" {
@@ -91,7 +100,7 @@ func newVictim(t *testing.T, workload, stream, key string) *victim {
 	}
 	v.streamDir = filepath.Join(v.dir, "jetstream", "$G", "streams", stream)
 
-	run(t, "mkfs.ext4", "-q", "-b", "4096", "-m", "0", v.image, "2G")
+	run(m.t, "mkfs.ext4", "-q", "-b", "4096", "-m", "0", v.image, "2G")
 	v.mount()
 	v.unmountWithTest()
 	return v
