@@ -157,8 +157,9 @@ func (b blockedElection) wantDiagnosis(t *testing.T) {
 func TestLaggardCopiesItsMessagesFromAFollower(t *testing.T) {
 	natstest.Slow(t)
 	t.Parallel()
+	const replacedEarly = "synced, and the leader is replaced early"
 	for name, adjust := range map[string]func(*Config){
-		"synced": func(cfg *Config) { cfg.SyncEvery = 0 },
+		replacedEarly: func(cfg *Config) { cfg.SyncEvery = 0 },
 		"lazy, and encrypted with different keys": func(cfg *Config) { cfg.EncryptionKey = "key of " + cfg.Name },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -178,7 +179,13 @@ func TestLaggardCopiesItsMessagesFromAFollower(t *testing.T) {
 			depositing.Go(func() { b.depositUntil(ctx, t) })
 
 			log := captureLog(&b.laggard)
-			laggard := startAll(t, []Config{b.laggard})[0]
+			early := []Config{b.laggard}
+			late := []Config{b.leader}
+			if name == replacedEarly {
+				early = append(early, late...)
+				late = nil
+			}
+			servers := startAll(t, early)
 			if !strings.Contains(log(), "copying its messages from another replica") {
 				t.Errorf("the laggard has logged:\n%s\nwant it to copy its messages", log())
 			}
@@ -187,8 +194,8 @@ func TestLaggardCopiesItsMessagesFromAFollower(t *testing.T) {
 			}
 			b.wantBalance(t, "last", 7)
 
-			replacement := startAll(t, []Config{b.leader})[0]
-			for _, s := range []*Server{laggard, b.follower, replacement} {
+			servers = append(servers, startAll(t, late)...)
+			for _, s := range append(servers, b.follower) {
 				natstest.Eventually(t, "the replica has every key", func() bool { return countLocal(s, accountsStream) == accountCount+1 })
 			}
 			if kept := filestore.Glob(b.laggard.Dir, filestore.AsideDir); len(kept) > 0 {
