@@ -40,6 +40,7 @@ func Diagnose(ctx context.Context, nc *nats.Conn, cluster string) *Outage {
 	d.stopped = map[string]bool{}
 	d.silent = map[string]bool{}
 	d.groups = map[string]map[string]bool{}
+	d.elections = elections{}
 	d.mayPing = access.Allows(ctx, nc, wire.PingServersSubject)
 	var asking sync.WaitGroup
 	for _, ask := range []func(context.Context){d.askServers, d.askReplicas, d.askAccount, d.askRegistry, d.confirmRegistry} {
@@ -100,6 +101,7 @@ func (d *diagnosis) askReplicas(ctx context.Context) {
 		if reply.Error.Description == "jetstream not enabled" && reply.Server.JetStream { // It was enabled at the start.
 			d.stopped[reply.Server.Name] = true
 		}
+		d.elections.add(reply)
 		for _, s := range reply.Data.Streams {
 			if owner, _, ok := wire.ParseStream(s.Name); ok && (d.cluster == "" || owner == d.cluster) {
 				d.addGroup(s.Name, &jetstream.StreamInfo{Cluster: s.Cluster})

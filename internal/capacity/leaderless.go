@@ -3,7 +3,6 @@ package capacity
 import (
 	"context"
 	"encoding/json"
-	"maps"
 	"slices"
 
 	"github.com/nats-io/nats.go"
@@ -65,41 +64,21 @@ func (m *Monitor) findLaggards(ctx context.Context, leaderless []Stream) map[str
 		return nil
 	}
 
-	states := replicaStates{}
-	for _, s := range leaderless {
-		states[s.NATSName] = map[string]replicaState{}
-	}
-	voters := map[string]int{}
+	found := elections{}
 	request := &nats.Msg{Subject: wire.PingReplicasSubject, Data: []byte(replicasRequest)}
 	_ = natsio.CollectReplies(ctx, m.nc, request, func(msg *nats.Msg) bool { // A silent server is not compared.
 		var reply replicasReply
 		if json.Unmarshal(msg.Data, &reply) != nil { // The account has not imported the subject.
 			return false
 		}
-		for _, s := range reply.Data.Streams {
-			if states[s.Name] != nil && s.Cluster != nil {
-				states[s.Name][reply.Server.Name] = s.State
-				voters[s.Name] = max(voters[s.Name], len(s.Cluster.Replicas)) // Without a leader, it lists all of them.
-			}
-		}
+		found.add(reply)
 		return true
 	})
 	_ = access.PublishDenied(m.nc, wire.PingReplicasSubject) // A denial is remembered, so that it is not repeated.
 
 	laggards := map[string][]string{}
-	for stream, replicas := range states {
-		if len(replicas) > voters[stream]/2 { // Otherwise the missing servers explain it.
-			laggards[stream] = listBehind(replicas)
-		}
+	for _, s := range leaderless {
+		laggards[s.NATSName] = found.listLaggards(s.NATSName)
 	}
 	return laggards
-}
-
-// listBehind returns the sorted names of the servers whose replicas end before another one.
-func listBehind(replicas map[string]replicaState) []string {
-	var last uint64
-	for _, r := range replicas {
-		last = max(last, r.LastSeq)
-	}
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(replicas)), func(server string) bool { return replicas[server].LastSeq == last })
 }

@@ -12,10 +12,11 @@ import (
 
 // These are the codes of the findings that an Outage can have.
 const (
-	QuorumLost       = "quorum_lost"
-	JetStreamStopped = "jetstream_stopped"
-	ServerStalled    = "server_stalled"
-	TimedOut         = "timed_out"
+	QuorumLost        = "quorum_lost"
+	JetStreamStopped  = "jetstream_stopped"
+	ServerStalled     = "server_stalled"
+	StreamUnavailable = "stream_unavailable"
+	TimedOut          = "timed_out"
 )
 
 // Outage says why the state of a cluster cannot be read. Its texts are those of a finding.
@@ -36,6 +37,7 @@ type symptoms struct {
 	// groups has the servers that have a replica of each stream. A server that nobody has seen since a restart has its
 	// peer ID instead of a name.
 	groups             map[string]map[string]bool
+	elections          elections
 	hasNoLeader        bool // JetStream as a whole says so.
 	hasLeaderElsewhere bool // The bucket of members has one all the same.
 	requests, timeouts int  // to the JetStream API
@@ -70,6 +72,11 @@ func (s symptoms) judge() *Outage {
 			return describeStalled(server)
 		}
 	}
+	for _, stream := range slices.Sorted(maps.Keys(s.groups)) {
+		if laggards := s.elections.listLaggards(stream); len(laggards) > 0 && !s.hasNoLeader {
+			return describeBlockedElection(stream, laggards)
+		}
+	}
 	switch {
 	case s.hasLeaderElsewhere:
 	case s.hasNoLeader:
@@ -102,6 +109,15 @@ func describeStalled(server string) *Outage {
 		Detail: "It is running, but its disk hangs or it has reached its storage limit, and some streams cannot be read.",
 		Fix: "# Check its log and its disk. If the disk hangs, kill the server, so that the others take over its streams.\n" +
 			"# If it is full, free some space or raise its storage limit, and restart it.",
+	}
+}
+
+func describeBlockedElection(stream string, laggards []string) *Outage {
+	return &Outage{
+		Code:   StreamUnavailable,
+		Title:  stream + " is unavailable",
+		Detail: DescribeLaggards(stream, laggards) + " " + BlockedElectionCause,
+		Fix:    BlockedElectionFix,
 	}
 }
 
