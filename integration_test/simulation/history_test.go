@@ -57,6 +57,7 @@ type history struct {
 	laggardLoss   *laggardLoss
 	catchUpLoss   *catchUpLoss
 	revival       *revival
+	dueChanges    []*dueChange
 	churn         churnHistory
 	missedNotices []missedNotice
 }

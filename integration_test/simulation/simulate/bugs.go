@@ -11,6 +11,7 @@ var bugs = slices.Concat(
 	coreBugs,
 	deliveryBugs,
 	endingBugs,
+	fallingDueBugs,
 	rerunBugs,
 	limitBugs,
 	shareBugs,

@@ -80,6 +80,7 @@ func listChances() map[string]int {
 		useLax:              20,
 		useLate:             8,
 		useChurn:            20,
+		useFallingDue:       20,
 		string(Advance):     3,
 	}
 	for _, name := range slices.Concat(

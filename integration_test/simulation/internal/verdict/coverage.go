@@ -14,6 +14,7 @@ func ListProofs() []Proof {
 		{"After `ErrNotDelivered`", "refused-but-runs", "stored-but-refused"},
 		{"A full queue rejects", "lost-message", "due-message-lost"},
 		{"A delayed message is delivered", "runs-early", "delay-halved"},
+		{"that it replaces is falling due", "due-change-lost", "barrier-skipped"},
 		{"Each tick of a schedule", "tick-missed", "tick-lost"},
 		{"A failed message is retried", "dead-without-cause", "snooze-is-fatal"},
 		{"A crash uses up no attempt", "crash-uses-attempt", "crash-is-failure"},
