@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 var (
@@ -189,4 +191,49 @@ func TestSchedulePauseBesideAReleaseWithoutPauses(t *testing.T) {
 		all, _ := admin.Schedules(bounded(t))
 		return slices.ContainsFunc(all, func(s cluster.Schedule) bool { return s.Name == "tenant:17" && !s.Finished.IsZero() })
 	})
+}
+
+// TestChangesAtTheDueTimeBesideThePreviousRelease leaves barriers and their headers to nodes that know neither, and needs no
+// permission that those lack.
+func TestChangesAtTheDueTimeBesideThePreviousRelease(t *testing.T) {
+	natstest.Scenario(t)
+	t.Parallel()
+	before := must(t, previousTenants)
+	f := newTenantFleet(t)
+	f.deploy("worker", before)
+	var log natstest.Transcript
+	admin, err := cluster.New(natstest.Dial(t, f.url), cluster.Config{Cluster: "shop", Log: log.WarnLogger()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer admin.Close()
+	if err := admin.Observe(bounded(t)); err != nil {
+		t.Fatal(err)
+	}
+
+	// A schedule for a time in the past is due until the server has fired it, so its replacement usually waits for a barrier.
+	names, past := wire.Cluster("shop"), time.Now().UTC()
+	natstest.Eventually(t, "a barrier has passed", func() bool {
+		past = past.Add(-time.Second)
+		err := errors.Join(
+			admin.Schedule(bounded(t), "moved", "@at "+past.Format(time.RFC3339), cluster.Raw{Name: "digest", Data: []byte(`{}`)}),
+			admin.Schedule(bounded(t), "moved", "*/2 * * * * *", cluster.Raw{Name: "digest", Data: []byte(`{"Schedule":"moved"}`)}),
+		)
+		barrier := read.Query{LastBySubj: names.BarrierSubject(wire.PassedBarrier)}
+		_, hasPassed, failure := read.Get(bounded(t), admin.Conn(), names.Stream(wire.Later), barrier)
+		if err := errors.Join(err, failure); err != nil {
+			t.Fatal(err)
+		}
+		return hasPassed
+	})
+	f.awaitTicks("billing", "moved")
+	f.deploy("worker", before)
+	f.awaitTicks("billing", "moved")
+
+	for letter, err := range admin.DeadLetters().List(bounded(t), "") {
+		t.Errorf("got the dead letter %+v and the error %v, want neither", letter, err)
+	}
+	if log.Count("falling due") > 0 {
+		t.Errorf("the permissions of the previous release do not suffice:\n%s", &log)
+	}
 }
