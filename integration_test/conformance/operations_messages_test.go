@@ -34,6 +34,14 @@ var messageOperations = []operation{
 	{"cluster.Node.Send delayed", func(c *cell) error {
 		return c.node.Send(c.beginSend(), cluster.Any(), c.message(), cluster.After(time.Second))
 	}},
+	{"cluster.Node.Send that replaces", func(c *cell) error {
+		c.must(c.node.Send(c.ctx, cluster.Any(), task[work]{}, cluster.ID(c.id), cluster.After(24*time.Hour)))
+		return c.node.Send(c.beginSend(), cluster.Any(), c.message(), cluster.ID(c.id), cluster.After(time.Second))
+	}},
+	{"cluster.Node.Send that replaces a due message", func(c *cell) error {
+		c.must(c.node.Send(c.ctx, cluster.Any(), task[work]{}, cluster.ID(c.id), cluster.After(time.Nanosecond)))
+		return c.node.Send(c.beginSend(), cluster.Any(), c.message(), cluster.ID(c.id), cluster.After(time.Second))
+	}},
 	{"cluster.Node.Broadcast", func(c *cell) error {
 		return c.node.Broadcast(c.beginSend(), task[broadcast]{Name: c.id})
 	}},
