@@ -144,48 +144,57 @@ func TestOnlyAnAcceptedBatchIsCompleted(t *testing.T) {
 	}{
 		"no message has reached the disk": {
 			func(b cutBucket) { b.stage("x", "lost=1 kept=2 deleted=0 new commit") },
-			revisions{"lost": 4, "kept": 5, "deleted": 6, "new": 7}, 4,
+			revisions{"lost": 4, "kept": 5, "deleted": 6, "new": 7},
+			4,
 		},
 		"transaction that only reads a key": {
 			func(b cutBucket) { b.stage("x", "lost=1 read=2@kept eob") },
-			revisions{"lost": 4, "kept": 2, "read": 5}, 2,
+			revisions{"lost": 4, "kept": 2, "read": 5},
+			2,
 		},
 		"the lost value was the latest": {
 			func(b cutBucket) { b.stage("x", "other=9 eob") },
-			revisions{"other": 10, "kept": 2}, 1,
+			revisions{"other": 10, "kept": 2},
+			1,
 		},
 		"the first message has reached the disk": {
 			func(b cutBucket) { b.files.appendMessages(4, b.stage("x", "kept=2 lost=1 commit")[0]) },
-			revisions{"kept": 4, "lost": 5}, 1,
+			revisions{"kept": 4, "lost": 5},
+			1,
 		},
 		"only the last message has reached the disk": {
 			func(b cutBucket) { b.files.appendMessages(5, b.stage("x", "kept=2 new=0 commit")[1]) },
-			revisions{"kept": 6, "new": 7}, 2,
+			revisions{"kept": 6, "new": 7},
+			2,
 		},
 		"after a refused batch": {
 			func(b cutBucket) {
 				b.stage("y", "lost=1 new=0 eob")
 				b.stage("x", "lost=1 eob")
 			},
-			revisions{"lost": 4, "kept": 2}, 1,
+			revisions{"lost": 4, "kept": 2},
+			1,
 		},
 		"beside an open batch": {
 			func(b cutBucket) {
 				b.stage("x", "lost=1 eob")
 				b.stage("y", "lost=1 new=0")
 			},
-			revisions{"lost": 4, "kept": 2}, 1,
+			revisions{"lost": 4, "kept": 2},
+			1,
 		},
 		"finished": {
 			func(b cutBucket) { b.files.appendMessages(4, b.stage("x", "lost=1 commit")...) },
-			revisions{"lost": 4, "kept": 2}, 0,
+			revisions{"lost": 4, "kept": 2},
+			0,
 		},
 		"followed by another write": {
 			func(b cutBucket) {
 				b.stage("x", "lost=1 eob")
 				b.files.appendMessages(4, newBatch("y", "new commit")...)
 			},
-			revisions{"kept": 2, "new": 4}, 0,
+			revisions{"kept": 2, "new": 4},
+			0,
 		},
 		"being deleted": {
 			func(b cutBucket) {
