@@ -53,7 +53,7 @@ func TestPowerCutsLoseNoValue(t *testing.T) {
 			machines := newMachines(t, c.servers)
 			v := newVictim(machines[0], c.workload, c.stream, c.key)
 			for _, peer := range machines[1:] {
-				peer.env = append(peer.env, "CATGA_MAX_STORE=1GB") // A new stream goes to the server with the most free storage.
+				peer.env = append(peer.env, "CATGA_MAX_STORE=8GB") // A new stream goes to the server with the most free storage.
 				launch(peer)
 			}
 
@@ -100,7 +100,7 @@ func newVictim(m *machine, workload, stream, key string) *victim {
 	}
 	v.streamDir = filepath.Join(v.dir, "jetstream", "$G", "streams", stream)
 
-	run(m.t, "mkfs.ext4", "-q", "-b", "4096", "-m", "0", v.image, "2G")
+	run(m.t, "mkfs.ext4", "-q", "-b", "4096", "-m", "0", "-N", "20000", "-J", "size=32", v.image, "16G")
 	v.mount()
 	v.unmountWithTest()
 	return v
