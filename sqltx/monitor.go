@@ -2,7 +2,6 @@ package sqltx
 
 import (
 	"context"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,13 +12,7 @@ import (
 	"github.com/catga/catga-go/internal/risk"
 )
 
-const (
-	monitorInterval = 3 * time.Second
-	stalledChecks   = 3 // consecutive checks without progress that trigger a warning
-
-	failureTTL      = time.Minute // how long the node reports an error that has not recurred
-	maxFailureBytes = 512
-)
+const stalledChecks = 3 // consecutive checks without progress that trigger a warning
 
 // monitor watches one outbox for the node's log, the findings and the metrics. It is independent of the relay, which can
 // hang, and which moves to another node when it fails.
@@ -33,12 +26,6 @@ type monitor struct {
 
 	mu      sync.Mutex
 	backlog backlog
-}
-
-// failure is an error of the relay or a monitor.
-type failure struct {
-	text string
-	at   time.Time
 }
 
 // startMonitor starts monitoring an outbox, unless that is already happening. The monitor and the announcements run
@@ -71,13 +58,13 @@ func (m *monitor) run(ctx context.Context) {
 	var previous int64
 	var quietUntil time.Time
 	checks := 0
-	for natsio.Sleep(ctx, monitorInterval) {
+	for natsio.Sleep(ctx, vitals.OutboxInterval) {
 		isQuiet := time.Now().Before(quietUntil)
 		if isObserver := db.node.Self().State == ""; isObserver && isQuiet { // Only members report their readings.
 			continue
 		}
 		oldest, err := m.readBacklog(ctx)
-		db.recordFailure(err)
+		db.lastFailure.Record(err, time.Now())
 		if isQuiet || !m.hasSent.Load() {
 			continue
 		}
@@ -131,20 +118,8 @@ func (m *monitor) report(now time.Time) vitals.OutboxReport {
 	m.mu.Unlock()
 
 	r.Database = m.db.name
-	if f := m.db.lastFailure.Load(); f != nil && now.Sub(f.at) < failureTTL {
-		r.LastError = f.text
-	}
+	r.LastError = m.db.lastFailure.Describe(now)
 	return r
-}
-
-// recordFailure keeps err, if it is not nil, for the finding about a stuck outbox.
-func (db *DB) recordFailure(err error) {
-	if err == nil {
-		return
-	}
-	text := err.Error()
-	text = strings.ToValidUTF8(text[:min(len(text), maxFailureBytes)], "")
-	db.lastFailure.Store(&failure{text, time.Now()})
 }
 
 // relayIsMissing reports whether it is certain that no node has been elected as the relay for this name.

@@ -3,10 +3,8 @@ package sqltx
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -28,19 +26,11 @@ type page struct {
 	waitingRows, waitingBytes int
 }
 
-// errCorrupt is the error of a row that does not contain a packed message.
-var errCorrupt = errors.New("the message column is corrupt")
-
-// isUnsendable reports whether retrying a message can never succeed.
-func isUnsendable(err error) bool {
-	return errors.Is(err, cluster.ErrTooLarge) || errors.Is(err, errCorrupt)
-}
-
 // read loads the oldest rows of all subjects that are not backing off.
 func (p *page) read(ctx context.Context) error {
 	waiting := []any{""}
 	for subject, at := range p.refused {
-		if time.Since(at) > subjectBackoff {
+		if time.Since(at) > packedjob.SubjectBackoff {
 			delete(p.refused, subject)
 		} else {
 			waiting = append(waiting, subject)
@@ -130,7 +120,7 @@ func (p *page) backOffRefused() (reason error) {
 		// Only the first message counts. A later one either ran out of time, or comes first in the next page.
 		isFirst := !seen[r.Subject]
 		seen[r.Subject] = true
-		if !isFirst || r.Err == nil || isUnsendable(r.Err) {
+		if !isFirst || r.Err == nil || packedjob.IsUnsendable(r.Err) {
 			continue
 		}
 		isHeld := errors.Is(r.Err, packedjob.ErrHeld) // That is not a failure.
@@ -147,28 +137,13 @@ func (p *page) backOffRefused() (reason error) {
 
 // sendRows sends rows in order, and records the error of each.
 func (p *page) sendRows(ctx context.Context, rows []*packedjob.Row) {
-	messages := make([]cluster.Packed, len(rows))
-	for i, r := range rows {
-		messages[i] = cluster.Packed{Subject: r.Subject, Data: r.Data}
-	}
-	err := jobs.SendPacked(ctx, p.db.node, messages)
-	batch, _ := errors.AsType[*cluster.BatchError](err)
-	for i, r := range rows {
-		r.Err = err
-		if batch != nil {
-			r.Err = batch.Errors[i]
+	packedjob.SendRows(rows, func(messages []cluster.Packed) ([]error, error) {
+		err := jobs.SendPacked(ctx, p.db.node, messages)
+		if batch, ok := errors.AsType[*cluster.BatchError](err); ok {
+			return batch.Errors, err
 		}
-	}
-	if err == nil || batch != nil {
-		return
-	}
-	// One corrupt row makes SendPacked reject all of them, so send the rows before it separately.
-	if i := slices.IndexFunc(messages, func(m cluster.Packed) bool { return !json.Valid(m.Data) }); i >= 0 {
-		rows[i].Err = errCorrupt
-		if i > 0 {
-			p.sendRows(ctx, rows[:i])
-		}
-	}
+		return nil, err
+	})
 }
 
 // removeFinished deletes the rows that were sent, sets aside those that never can be, and returns the number of both.
@@ -187,7 +162,7 @@ func (p *page) removeFinished(ctx context.Context) (removed int, err error) {
 	}
 	removed = len(stored)
 	for _, r := range p.rows {
-		if !isUnsendable(r.Err) {
+		if !packedjob.IsUnsendable(r.Err) {
 			continue
 		}
 		if err := p.setAside(ctx, r); err != nil {

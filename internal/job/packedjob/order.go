@@ -35,14 +35,17 @@ func IsWaiting(err error) bool { return errors.Is(err, jobrecord.ErrNotStopped) 
 // Barriers keeps rows from overtaking the earlier ones that have not been sent.
 type Barriers map[barrier]error
 
-// barrier is a whole subject, or one of its ordering keys.
-type barrier struct{ subject, key string }
+// barrier is a whole subject, or one of its ordering keys or jobs.
+type barrier struct{ subject, key, job string }
 
 // Add notes the outcome of a row, which is nil if it was sent.
 func (b Barriers) Add(subject string, data []byte, err error) {
 	if IsWaiting(err) {
 		if key := parseOrderingKey(data); key != "" {
-			b[barrier{subject, key}] = errWaiting
+			b[barrier{subject: subject, key: key}] = errWaiting
+		}
+		if job := KeyOf(data); job != "" {
+			b[barrier{subject: subject, job: job}] = errWaiting
 		}
 	} else if err != nil {
 		b[barrier{subject: subject}] = ErrHeld
@@ -54,7 +57,7 @@ func (b Barriers) Check(subject string, data []byte) error {
 	if err := b[barrier{subject: subject}]; err != nil || len(b) == 0 {
 		return err
 	}
-	return b[barrier{subject, parseOrderingKey(data)}]
+	return cmp.Or(b[barrier{subject: subject, key: parseOrderingKey(data)}], b[barrier{subject: subject, job: KeyOf(data)}])
 }
 
 func parseOrderingKey(data []byte) string {
