@@ -17,6 +17,7 @@ type Node interface{ storage() *Storage }
 type Storage struct {
 	values    sync.Map // by reflect.Type
 	internals any
+	services  services
 
 	mu         sync.Mutex
 	tasks      []func(context.Context)
