@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// This file reports the SQL outboxes that are not being relayed. It has no clock and does no I/O.
+// This file reports the outboxes that are not being relayed. It has no clock and does no I/O.
 
 const (
 	outboxWarnAfter = time.Minute
@@ -21,15 +21,22 @@ func outboxFindings(s *State) (out []Finding) {
 			continue
 		}
 
+		place := "catga_outbox"
+		fix := "# Check the database, and that the nodes have the privileges SELECT, INSERT and DELETE on catga_outbox.\n" +
+			"# docs/sql.md explains the warnings in their logs. This shows which node is the relay:\ncatga owners"
+		if o.IsStore {
+			place = "the store"
+			fix = "# The destination may be full. The log of the relay has the error, and this shows which node that is:\ncatga owners"
+		}
+
 		f := Finding{
 			Level: "warn", Code: codeOutboxStuck, Title: "The outbox of " + database + " is stuck", Subject: database,
 			Since: s.Time.Add(-o.Stalled), Lasts: true,
-			Detail: "Its oldest message was committed at least " + formatDuration(o.Oldest) + " ago, and is still in catga_outbox.",
-			fix: "# Check the database, and that the nodes have the privileges SELECT, INSERT and DELETE on catga_outbox.\n" +
-				"# docs/sql.md explains the warnings in their logs. This shows which node is the relay:\ncatga owners",
+			Detail: "Its oldest message was committed at least " + formatDuration(o.Oldest) + " ago, and is still in " + place + ".",
+			fix:    fix,
 		}
 		if !o.IsReadable {
-			f.Detail = "No node can read catga_outbox, as far as they report, so committed messages may stay there."
+			f.Detail = "No node can read " + place + ", as far as they report, so committed messages may stay there."
 		}
 		f.Detail += describeLastError(s, o.LastError)
 

@@ -14,8 +14,9 @@ import (
 
 // needs is what a write requires of its bucket. The zero value suits every bucket.
 type needs struct {
-	batch bool          // The write involves several keys.
-	ttl   time.Duration // its longest TTL, or 0
+	batch    bool             // The write involves several keys, or has messages.
+	ttl      time.Duration    // its longest TTL, or 0
+	messages []cluster.Packed // those of Send
 }
 
 // areEnabled reports whether a stream has the optional settings that the write uses.
@@ -50,6 +51,24 @@ func (n needs) checkSetup(info *jetstream.StreamInfo) error {
 	case c.MaxAge > 0 && n.ttl > c.MaxAge:
 		return fmt.Errorf("%w: the TTL is %v, but the store removes every value after %v: "+
 			"use a shorter TTL, or raise the limit with `catga streams set %s --max-age`", cluster.ErrDiffers, n.ttl, c.MaxAge, c.Name)
+	case len(n.messages) > 0:
+		return checkOutboxSetup(c)
+	}
+	return nil
+}
+
+// checkOutboxSetup returns an error if a stream could discard unsent messages, or would keep sent ones.
+func checkOutboxSetup(c jetstream.StreamConfig) error {
+	switch {
+	case c.MaxAge > 0:
+		return fmt.Errorf("%w: the store removes everything after %v, which would include the unsent messages of state.Send: "+
+			"use state.TTL instead, and fix it with: nats stream edit %s --max-age=0", cluster.ErrDiffers, c.MaxAge, c.Name)
+	case c.Discard == jetstream.DiscardOld && (c.MaxBytes > 0 || c.MaxMsgs > 0):
+		return fmt.Errorf("%w: a full store would discard the unsent messages of state.Send: "+
+			"fix it with: nats stream edit %s --discard=new", cluster.ErrDiffers, c.Name)
+	case c.DenyDelete:
+		return fmt.Errorf("%w: the stream %s denies deletes, which state.Send needs and NATS cannot allow again: "+
+			"use a store that Catga has created", cluster.ErrDiffers, c.Name)
 	}
 	return nil
 }

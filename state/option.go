@@ -6,27 +6,34 @@ import (
 	"slices"
 	"time"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/outcome"
 )
 
 // This file has no clock and does no I/O.
 
-// Option configures a change of a store: see [By] and [TTL].
+// Option configures a change of a store: see [By], [TTL] and [Send].
 type Option struct {
 	by       writer
-	lifetime *lifetime // nil for By
+	lifetime *lifetime         // set by TTL
+	messages *[]cluster.Packed // set by Send; a pointer keeps Option comparable
 }
 
 // settings are the options of one call.
 type settings struct {
-	by   []writer
-	ttls map[string]time.Duration // by key
+	by       []writer
+	ttls     map[string]time.Duration // by key
+	messages []cluster.Packed
 }
 
 // parseOptions checks the options of a call for keys. A TTL that names no key applies to defaultKeys.
 func parseOptions(opts []Option, keys, defaultKeys []string) (settings, error) {
 	var s settings
 	for _, o := range opts {
+		if o.messages != nil {
+			s.messages = append(s.messages, *o.messages...)
+			continue
+		}
 		if o.lifetime == nil {
 			s.by = append(s.by, o.by)
 			continue
@@ -68,4 +75,9 @@ func (s *settings) longestTTL() (longest time.Duration) {
 		longest = max(longest, ttl)
 	}
 	return longest
+}
+
+// needsFor returns what a write with these options to a number of keys requires.
+func (s *settings) needsFor(keys int) needs {
+	return needs{batch: keys > 1 || len(s.messages) > 0, ttl: s.longestTTL(), messages: s.messages}
 }

@@ -25,6 +25,9 @@ func ScheduleLock(schedule string) string { return InternalLockPrefix + "schedul
 // JobsLock returns the name of the lock whose holder reconciles the jobs of some kinds, given a hash of their names.
 func JobsLock(kinds string) string { return InternalLockPrefix + "jobs." + kinds }
 
+// OutboxLock returns the name of the lock whose holder relays the outbox of a state store.
+func OutboxLock(store string) string { return InternalLockPrefix + "outbox." + store }
+
 // EscapeLock returns the stored name of a lock, which [Unescape] reverses. Dot-separated tokens of A-Z a-z 0-9 _ - are
 // stored unchanged.
 func EscapeLock(name string) (string, error) { return escapeUpTo(maxDottedName, "lock name", name) }

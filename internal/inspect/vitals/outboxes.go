@@ -11,9 +11,10 @@ import (
 // maxReadingAge is how long the last reading of an outbox counts as current. It outlasts the timeout of a query.
 const maxReadingAge = 15 * time.Second
 
-// OutboxReport is what one node knows about a SQL outbox.
+// OutboxReport is what one node knows about the outbox of a database or a state store.
 type OutboxReport struct {
 	Database  string
+	IsStore   bool          `json:",omitempty"`
 	HasRead   bool          `json:",omitempty"`
 	SinceRead time.Duration `json:",omitempty"` // since the last successful read or, without one, the first attempt
 	Oldest    time.Duration `json:",omitempty"` // the age of the oldest row
@@ -23,6 +24,7 @@ type OutboxReport struct {
 
 // Outbox is what all nodes together know about the outbox of a database.
 type Outbox struct {
+	IsStore    bool
 	IsReadable bool          // If no node can read the outbox, Oldest is unknown.
 	Oldest     time.Duration // the age of the oldest row
 	Stalled    time.Duration // for how long that row has been the oldest, or no node could read the outbox
@@ -40,7 +42,9 @@ func judgeOutboxes(nodes []string, reports map[string]Report) map[string]Outbox 
 
 	all := map[string]Outbox{}
 	for database, reports := range byDatabase {
-		all[database] = judgeOutbox(reports)
+		o := judgeOutbox(reports)
+		o.IsStore = reports[0].IsStore
+		all[database] = o
 	}
 	return all
 }

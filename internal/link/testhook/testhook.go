@@ -34,6 +34,9 @@ type Harness interface {
 
 	// TrackDatabase registers a database for the lifetime of the node.
 	TrackDatabase(Database)
+
+	// TrackStore registers a state store for the lifetime of the node.
+	TrackStore(name string, hasUnsent func(context.Context) (bool, error))
 }
 
 // Database gives the harness access to the tables of package sqltx.
@@ -87,5 +90,7 @@ func (production) SkippedSince(time.Time) time.Duration          { return 0 }
 func (production) DeduplicationID(id string) string              { return id }
 func (production) ExpireMessage(context.Context, string, string) {}
 func (production) TrackDatabase(Database)                        {}
+
+func (production) TrackStore(string, func(context.Context) (bool, error)) {}
 
 func (production) TrackFollower(string) (func(uint64), func()) { return func(uint64) {}, func() {} }

@@ -1,0 +1,241 @@
+package state
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/inspect/vitals"
+	"github.com/catga/catga-go/internal/job/packedjob"
+	"github.com/catga/catga-go/internal/natsio/flight"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
+	"github.com/catga/catga-go/internal/risk"
+	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/jobs"
+)
+
+// The rows of an outbox are in the order of their commits, because they share the stream and the batch with their changes. A
+// relay reads them in that order, sends none before the earlier ones of its subject are stored, and deletes only what it has
+// sent. A successor or a concurrent relay can therefore repeat a message, which NATS deduplicates, but cannot lose one or
+// let it overtake another.
+
+const (
+	rowsPerPage     = 500
+	parallelDeletes = 64
+	// delayPerRow keeps a relay from spending its time on rereading the backlog of a blocked subject.
+	delayPerRow = 100 * time.Microsecond
+)
+
+// relay moves the rows of an outbox to their destinations. It is safe for concurrent use.
+type relay struct {
+	*bucket
+	node    *cluster.Node
+	failure vitals.OutboxFailure
+
+	turn        flight.Limiter[struct{}] // guards the remaining fields
+	sweep       *sweep                   // nil after an error
+	unsendable  map[uint64]time.Time     // the timestamps of the rows that are set aside, by sequence
+	floorIsDue  int                      // how many more times the floor has to rise to cover the deleted rows
+	lastWarning time.Time
+}
+
+// sweep is one pass from the oldest row on, which then follows the new rows for a while. The next sweep retries the rows that
+// this one has left, and finds those that came without a notification.
+type sweep struct {
+	*scanner
+	floor    uint64 // All rows before this sequence have been sent.
+	barriers packedjob.Barriers
+	left     int       // the number of rows that stay
+	endsAt   time.Time // zero until the sweep has reached the newest row
+}
+
+func (s *sweep) isOver() bool {
+	return s == nil || (!s.endsAt.IsZero() && !time.Now().Before(s.endsAt))
+}
+
+// drain relays rows until no new one is left. It reads and sends with ctx, and deletes with a context that lasts at least as long.
+func (r *relay) drain(ctx, deleting context.Context) error {
+	release, err := r.turn.Acquire(ctx, struct{}{})
+	if err != nil {
+		return err
+	}
+	defer release()
+
+	for hasMore := true; hasMore; {
+		if r.sweep.isOver() {
+			r.sweep, err = r.beginSweep(ctx)
+		}
+		if err == nil {
+			hasMore, err = r.relayNext(ctx, deleting)
+		}
+
+		if err != nil {
+			r.sweep = nil
+			r.reportFailure(ctx, err)
+			return err
+		}
+	}
+	return nil
+}
+
+// beginSweep also raises the floor, which keeps a crash of NATS from reviving a row that was sent: the server can lose the
+// record of a deletion. The floor rests only on what the store shows, and not on the memory of a relay, which a restore
+// would outdate. If no row precedes the message that holds the floor, the sequence of that message is the next floor.
+func (r *relay) beginSweep(ctx context.Context) (*sweep, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+
+	s := &sweep{scanner: r.newScanner(scope{tokens: r.subject + wire.OutboxRowPrefix}), barriers: packedjob.Barriers{}}
+	floor, err := r.readKey(ctx, latestKey{subject: r.subject + wire.OutboxFloorKey})
+	if err != nil {
+		return nil, err
+	}
+	oldest, err := r.readOldestRow(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	s.floor, _ = strconv.ParseUint(string(floor.Data), 10, 64) // A missing floor is 0.
+	s.revision = floor.Seq
+	if oldest.Seq > 0 {
+		s.revision = oldest.Seq - 1
+	}
+
+	if r.floorIsDue > 0 && s.revision >= floor.Seq {
+		next := newMessage(floor.Subject, nil)
+		next.Data = strconv.AppendUint(nil, floor.Seq, 10)
+		if _, err := write.Publish(ctx, r.js, next, write.IfRevision(floor.Seq)); err == nil { // A full store must still drain.
+			r.floorIsDue--
+		}
+	}
+	return s, nil
+}
+
+// relayNext relays the next rows of the sweep, and reports whether more may follow.
+func (r *relay) relayNext(ctx, deleting context.Context) (hasMore bool, err error) {
+	s := r.sweep
+	var found []read.Message
+	p, err := s.visitPage(ctx, false, func(m read.Message) { found = append(found, m) })
+	if err != nil {
+		return false, err
+	}
+
+	for page := range slices.Chunk(found, rowsPerPage) {
+		if err := r.deleteRows(deleting, r.sendPage(ctx, page)); err != nil {
+			return false, err
+		}
+	}
+
+	if s.isCaughtUp && s.endsAt.IsZero() {
+		s.endsAt = time.Now().Add(packedjob.SubjectBackoff + time.Duration(s.left)*delayPerRow)
+	}
+	return len(p.messages) > 0, nil
+}
+
+// sendPage sends the rows that wait behind no other, and returns the sequences of those that can be deleted.
+func (r *relay) sendPage(ctx context.Context, page []read.Message) (finished []uint64) {
+	s := r.sweep
+	var rows []*packedjob.Row
+	stamps := map[uint64]time.Time{}
+	for _, m := range page {
+		row := parseRow(m)
+		switch {
+		case m.Seq < s.floor:
+			finished = append(finished, m.Seq)
+		case r.unsendable[m.Seq].Equal(m.Time), s.barriers.Check(row.Subject, row.Data) != nil:
+			s.left++
+		default:
+			rows = append(rows, row)
+			stamps[m.Seq] = m.Time
+		}
+	}
+
+	// A row that has failed behind one that was sent may merely have run out of time, so it blocks nothing yet.
+	for before := 0; len(rows) > 0 && len(rows) != before; {
+		before = len(rows)
+		r.sendRows(ctx, rows)
+		rows = slices.DeleteFunc(rows, func(row *packedjob.Row) bool {
+			seq := uint64(row.ID)
+			switch {
+			case row.Err == nil:
+				finished = append(finished, seq)
+			case packedjob.IsUnsendable(row.Err):
+				r.setAside(row, stamps[seq])
+			default:
+				return false
+			}
+			return true
+		})
+	}
+
+	for _, row := range rows {
+		isFirst := s.barriers.Check(row.Subject, row.Data) == nil
+		if isFirst && !packedjob.IsWaiting(row.Err) {
+			r.reportFailure(ctx, row.Err)
+		}
+		s.barriers.Add(row.Subject, row.Data, row.Err)
+		s.left++
+	}
+	return finished
+}
+
+// sendRows makes one attempt, and records the error of each row.
+func (r *relay) sendRows(ctx context.Context, rows []*packedjob.Row) {
+	ctx, cancel := context.WithTimeout(ctx, packedjob.SendTimeout)
+	defer cancel()
+
+	for _, row := range rows {
+		row.Err = nil
+	}
+	packedjob.SendBySubject(rows, func(rows []*packedjob.Row) {
+		packedjob.SendRows(rows, func(messages []cluster.Packed) ([]error, error) {
+			err := jobs.SendPacked(ctx, r.node, messages)
+			if batch, ok := errors.AsType[*cluster.BatchError](err); ok {
+				return batch.Errors, err
+			}
+			return nil, err
+		})
+	})
+}
+
+// deleteRows makes only one attempt, because a server that has lost writes gives their sequences to other messages.
+func (r *relay) deleteRows(ctx context.Context, seqs []uint64) error {
+	if len(seqs) == 0 {
+		return nil
+	}
+	if err := r.sweep.checkHistory(ctx); err != nil {
+		return err
+	}
+
+	r.floorIsDue = 2 // The first message follows the rows, and the second one makes its sequence the floor.
+	return flight.ForEach(parallelDeletes, len(seqs), func(i int) error {
+		_, err := write.Delete(ctx, r.nc, r.stream, seqs[i])
+		return err
+	})
+}
+
+// setAside makes this node skip a row, which stays in the store.
+func (r *relay) setAside(row *packedjob.Row, stored time.Time) {
+	r.unsendable[uint64(row.ID)] = stored
+	r.failure.Record(row.Err, time.Now())
+	r.log.Error("a committed message can never be sent; it stays in the state store until you remove it with `nats stream rmm`",
+		"stream", r.stream, "seq", row.ID, "subject", row.Subject, "bytes", len(row.Data), "err", row.Err, risk.Attr())
+}
+
+// reportFailure records err for the finding about a stuck outbox, and logs it at most once per WarnInterval.
+func (r *relay) reportFailure(ctx context.Context, err error) {
+	isStopping := ctx.Err() != nil || errors.Is(err, cluster.ErrClosed)
+	if isStopping || errors.Is(err, errRescan) {
+		return
+	}
+
+	r.failure.Record(err, time.Now())
+	if time.Since(r.lastWarning) > packedjob.WarnInterval {
+		r.lastWarning = time.Now()
+		r.log.Warn("cannot send committed messages; they remain in the state store", "err", err)
+	}
+}

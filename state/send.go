@@ -1,0 +1,88 @@
+package state
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/job/packedjob"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// maxMessages is the limit of one call. Together with maxKeys, it stays below the 1,000 messages of an atomic batch.
+const maxMessages = 400
+
+// Send makes [Store.Update], [Store.UpdateMany] or [Store.Delete] send messages and start jobs if and only if the call stores
+// a change. This is the transactional outbox pattern. The messages come from [cluster.Node.Pack] and [jobs.Pack]:
+//
+//	mail, err := jobs.Pack(ctx, node, "mail."+order, cluster.Any(), MailTicket{order})
+//	_, err = shop.UpdateMany(ctx, []string{seat, order}, buy, state.Send(mail))
+//
+// The messages are stored in the same transaction as the change, so the guarantee also holds after [cluster.ErrUnknown] and
+// after a crash. Any stored write counts as a change, and Update writes even an equal value. A call that writes nothing, or
+// that [By] has already applied, sends nothing.
+//
+// One of the nodes that have opened the store relays the messages, normally within a few milliseconds of the commit. Until
+// then, [jobs.Get] does not find the job. If no such node is running, they wait for the next [Open].
+//
+// Delivery is at least once, with the ID that Pack has assigned, so pack a message anew for each change. Messages with the same
+// [cluster.Key], [cluster.Topic] or [cluster.OrderingKey] keep the order of their commits. A destination that is full delays
+// only its own messages, and "catga status" reports that as outbox_stuck.
+//
+// With Send, even a call for one key is a transaction, and has these errors:
+//
+//   - [cluster.ErrTooLarge]: there are more than 400 messages, or they and the changed values exceed the max_payload of NATS.
+//     A packed message takes about 4/3 of its body, plus about 600 bytes.
+//   - [cluster.ErrFull]: the store has no space for the messages.
+//   - [cluster.ErrDiffers]: the store cannot have transactions (see UpdateMany), could discard the messages because it has
+//     a MaxAge, or does not allow deleting them.
+//   - [cluster.ErrDenied]: the NATS user may not delete the messages of the store, which [cluster.Permissions] allows.
+func Send(messages ...cluster.Packed) Option {
+	rows := make([]cluster.Packed, len(messages))
+	for i, m := range messages {
+		rows[i] = cluster.Packed{Subject: m.Subject, Data: bytes.Clone(m.Data)}
+	}
+	return Option{messages: &rows}
+}
+
+// checkMessages refuses the messages that no relay could send.
+func (b *bucket) checkMessages(messages []cluster.Packed) error {
+	if len(messages) > maxMessages {
+		return fmt.Errorf("%w: the call sends %d messages, and the limit is %d", cluster.ErrTooLarge, len(messages), maxMessages)
+	}
+
+	for i, m := range messages {
+		if !strings.HasPrefix(m.Subject, b.cluster.Absolute("")) || !json.Valid(m.Data) {
+			return outcome.Invalid(fmt.Errorf("message %d of state.Send is not a result of Pack on a node of this cluster", i))
+		}
+	}
+	return nil
+}
+
+// newRows returns a row of the outbox for each message.
+//
+// A row is marked as a tombstone, so that no release takes it for a value. Its key is never written again, because a crash of
+// NATS can revive a message that was overwritten.
+func (b *bucket) newRows(messages []cluster.Packed) []*nats.Msg {
+	rows := make([]*nats.Msg, len(messages))
+	for i, m := range messages {
+		rows[i] = newMessage(b.subject+wire.OutboxRowPrefix+rand.Text(), nil)
+		rows[i].Data = fmt.Appendf(nil, "%s\n%s", m.Subject, m.Data)
+		write.IfRevision(0)(rows[i].Header)
+	}
+	return rows
+}
+
+// parseRow is the inverse of newRows. Sending a corrupt row fails.
+func parseRow(m read.Message) *packedjob.Row {
+	subject, data, _ := bytes.Cut(m.Data, []byte("\n"))
+	return &packedjob.Row{ID: int64(m.Seq), Subject: string(subject), Data: data}
+}
