@@ -9,7 +9,7 @@ var transactionBugs = []bug{
 	{
 		name: "batch-drops-writes", feature: "transactions", features: transactionFeatures,
 		under: "state", function: "transaction.buildBatch",
-		old: "return append(writes, conditions...)", new: "if $on { writes = writes[:1] }; $0",
+		old: "return slices.Concat(tx.rows, writes, conditions)", new: "if $on { writes = writes[:1] }; $0",
 	},
 	{
 		name: "read-key-is-no-condition", feature: "transactions", features: transactionFeatures,
