@@ -27,8 +27,10 @@ const maxMessages = 400
 //	_, err = shop.UpdateMany(ctx, []string{seat, order}, buy, state.Send(mail))
 //
 // The messages are stored in the same transaction as the change, so the guarantee also holds after [cluster.ErrUnknown] and
-// after a crash. Any stored write counts as a change, and Update writes even an equal value. A call that writes nothing, or
-// that [By] has already applied, sends nothing.
+// after a crash. A call that writes nothing, or that [By] has already applied, sends nothing.
+//
+// Any stored write counts as a change: Update writes even an equal value, and [TTL] renews one. A function that finds the
+// receipt of an earlier attempt must therefore return an error, and not nil.
 //
 // One of the nodes that have opened the store relays the messages, normally within a few milliseconds of the commit. Until
 // then, [jobs.Get] does not find the job. If no such node is running, they wait for the next [Open].

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -19,6 +20,10 @@ const (
 // receiptTTL must outlast every redelivery of a transfer, including the replay of a dead letter.
 const receiptTTL = 31 * 24 * time.Hour
 
+// errBooked aborts the transaction of a redelivered transfer. Returning nil instead would renew the receipt, which is a change,
+// and would therefore send another notice.
+var errBooked = errors.New("the transfer is already booked")
+
 // transfer moves money between two accounts. Its key is From.
 type transfer struct {
 	From, To string
@@ -26,6 +31,11 @@ type transfer struct {
 }
 
 func (transfer) Kind() string { return "ledger.transfer" }
+
+// notice tells the owner of an account that money has arrived.
+type notice struct{ Cents int }
+
+func (notice) Kind() string { return "ledger.notice" }
 
 // account is a balance. A receipt has the same type, because a transaction covers one store.
 type account struct {
@@ -35,13 +45,14 @@ type account struct {
 
 func (a account) book(cents int) account { return account{a.Cents + cents, a.Booked + 1} }
 
-// bank holds the message handler.
+// bank holds the message handlers.
 type bank struct {
 	node     *cluster.Node
 	accounts *state.Store[account]
+	notified *state.Store[int] // the number of notices, by account
 }
 
-// join registers the handler and joins the cluster as a worker.
+// join registers the handlers and joins the cluster as a worker.
 func join(ctx context.Context, nc *nats.Conn) (*bank, error) {
 	node, err := cluster.New(nc, cluster.Config{Cluster: "ledger"})
 	if err != nil {
@@ -51,27 +62,49 @@ func join(ctx context.Context, nc *nats.Conn) (*bank, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &bank{node, accounts}
+	notified, err := state.Open[int](ctx, node, "notified")
+	if err != nil {
+		return nil, err
+	}
+	b := &bank{node, accounts, notified}
 	cluster.Handle(node, b.transfer)
+	cluster.Handle(node, b.notify)
 	return b, node.Join(ctx)
 }
 
-// transfer stores the debit, the credit and a receipt atomically. If the worker crashes or the reply is lost, the message
-// is redelivered, and the receipt shows whether it was already booked.
+// transfer stores the debit, the credit, a receipt and a notice atomically. If the worker crashes or the reply is lost, the
+// message is redelivered, and the receipt shows whether it was already booked.
 func (b *bank) transfer(ctx context.Context, m *cluster.Msg[transfer]) error {
 	from := accountPrefix + m.Body.From
 	to := accountPrefix + m.Body.To
 	receipt := receiptPrefix + m.ID
 
-	_, err := b.accounts.UpdateMany(ctx, []string{from, to, receipt}, func(values map[string]account) error {
+	packed, err := b.node.Pack(ctx, cluster.Key(to), notice{m.Body.Cents})
+	if err != nil {
+		return err
+	}
+
+	_, err = b.accounts.UpdateMany(ctx, []string{from, to, receipt}, func(values map[string]account) error {
 		if _, isBooked := values[receipt]; isBooked {
-			return nil
+			return errBooked
 		}
 
 		values[from] = values[from].book(-m.Body.Cents)
 		values[to] = values[to].book(m.Body.Cents)
 		values[receipt] = account{Cents: m.Body.Cents}
 		return nil
-	}, state.TTL(receiptTTL, receipt))
+	}, state.TTL(receiptTTL, receipt), state.Send(packed...))
+	if errors.Is(err, errBooked) {
+		return nil
+	}
+	return err
+}
+
+// notify stands for an email. It counts each notice once, even if it is redelivered.
+func (b *bank) notify(ctx context.Context, m *cluster.Msg[notice]) error {
+	_, err := b.notified.Update(ctx, m.Key, func(count *int) error {
+		*count++
+		return nil
+	}, state.By(m))
 	return err
 }

@@ -46,7 +46,7 @@ func TestNoCentIsMissing(t *testing.T) {
 	if err := json.Unmarshal(stdout.Bytes(), &r); err != nil {
 		t.Fatal(err)
 	}
-	if r.Transfers != 500 || r.Killed != 1 || r.Stopped != stop || r.Before == 0 || r.Before != r.After {
+	if r.Transfers != 500 || r.Killed != 1 || r.Stopped != stop || r.Before == 0 || r.Before != r.After || r.Notices != 500 {
 		t.Errorf("%+v", r)
 	}
 	if stderr.Len() > 0 {
@@ -54,7 +54,7 @@ func TestNoCentIsMissing(t *testing.T) {
 	}
 }
 
-// A redelivered message changes nothing.
+// A redelivered message changes nothing and sends nothing.
 func TestMessagesCountOnce(t *testing.T) {
 	srv, err := embedded.Start(t.Context(), embedded.Config{Dir: t.TempDir()})
 	if err != nil {
@@ -83,6 +83,9 @@ func TestMessagesCountOnce(t *testing.T) {
 		}
 		if a, err := b.accounts.Get(t.Context(), accountPrefix+"bob"); err != nil || a.Cents != step.cents {
 			t.Errorf("%s: %d cents, want %d: %v", step.name, a.Cents, step.cents, err)
+		}
+		if notices, err := b.countNotices(t.Context(), step.cents/5); err != nil || notices != step.cents/5 {
+			t.Errorf("%s: %d notices, want %d: %v", step.name, notices, step.cents/5, err)
 		}
 	}
 }
