@@ -15,6 +15,7 @@ const (
 	caseBacklog     = "backlog"
 	caseLatency     = "latency"
 	caseJobsStart16 = "jobs_start_16"
+	caseJobsTx16    = "jobs_tx_16"
 	caseJobsBatch   = "jobs_batch"
 	caseJobsBacklog = "jobs_backlog"
 	caseJobsWork    = "jobs_backlog_10ms"
@@ -70,6 +71,7 @@ var cases = []jobCase{
 		peers: []string{peerMessages, peerJetStream, peerRiver, peerRiverTuned, peerAsynq, peerAsynqTuned},
 	},
 	{name: caseJobsStart16, sample: sends(doSend, manySenders), peers: []string{peerJobs, peerRiver, peerRiverTuned}},
+	{name: caseJobsTx16, sample: sends(doTransact, manySenders), peers: []string{peerStateJobs, peerRiver, peerRiverTuned}},
 	{name: caseJobsBatch, sample: sends(doBatch, batchSize), peers: []string{peerJobs, peerRiver, peerRiverTuned}},
 	{name: caseJobsBacklog, sample: backlog(0), peers: []string{peerJobs, peerJobsTuned, peerJobsTraced, peerRiver, peerRiverTuned}},
 	{name: caseJobsWork, sample: backlog(workTime), peers: []string{peerJobsTuned, peerRiverSlots}},
@@ -110,6 +112,7 @@ func (s *Suite) Targets() []bench.Target {
 		atLeast(caseBacklog, 3, 0.8, peerJetStream),
 		ahead(caseJobsStart16, 1, peerRiver),
 		ahead(caseJobsStart16, 1, peerRiverTuned),
+		atLeast(caseJobsTx16, 3, 1, peerRiverTuned),
 		target(caseJobsMemory, 1, peerJobsTenth, "at most 1.5 times the memory with a tenth of the backlog",
 			func(ratio float64) bool { return ratio <= 1.5 }),
 		atLeast(caseSend64, 3, 0.9, peerJetStream),

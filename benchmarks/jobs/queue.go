@@ -72,6 +72,7 @@ const (
 	peerJobsTuned      = "jobs tuned"
 	peerJobsTraced     = "jobs with otel"
 	peerJobsTenth      = "a tenth of the jobs"
+	peerStateJobs      = "jobs with state"
 	peerJetStream      = "jetstream"
 	peerJetStreamTuned = "jetstream tuned"
 	peerRiver          = "river"
@@ -89,6 +90,7 @@ var peers = map[string]peer{
 	peerJobsTuned:      {serverCatga, openJobs(cluster.Concurrency(tunedSlots))},
 	peerJobsTraced:     {serverCatga, openTracedJobs},
 	peerJobsTenth:      {serverCatga, openJobs()},
+	peerStateJobs:      {serverCatga, openStateJobs},
 	peerJetStream:      {serverNATS, openJetStream(false)},
 	peerJetStreamTuned: {serverNATS, openJetStream(true)},
 	peerRiver:          {serverPostgres, openRiver(false, riverWorkers)},

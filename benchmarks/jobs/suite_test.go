@@ -176,6 +176,7 @@ func TestTargetsJudge(t *testing.T) {
 		{"backlog", "jetstream", 3, 80, 79},
 		{"jobs_start_16", "river", 1, 101, 100},
 		{"jobs_start_16", "river tuned", 1, 101, 100},
+		{"jobs_tx_16", "river tuned", 3, 100, 99},
 		{"jobs_memory", "a tenth of the jobs", 1, 150, 151},
 		{"send_64", "jetstream", 3, 90, 89},
 	} {
