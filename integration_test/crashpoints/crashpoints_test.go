@@ -147,11 +147,14 @@ func selectSample(states []state, s setup) (sample []state) {
 	if s.Transacts { // A transaction is half done between any two writes to a block. The first TTL updates the stream.
 		pattern = regexp.MustCompile(`^(transact|collect):.*:N.blk|^expire:rename:meta`)
 	}
+	if s.Sends {
+		pattern = regexp.MustCompile(`^send:.*:N.blk`)
+	}
 
 	seen := map[string]bool{}
 	for _, next := range states {
 		kind := next.describe()
-		isNew := !seen[kind] || s.Transacts
+		isNew := !seen[kind] || s.Transacts || s.Sends
 		if isNew && pattern.MatchString(kind) {
 			sample = append(sample, next)
 		}

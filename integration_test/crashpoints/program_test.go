@@ -37,6 +37,7 @@ type setup struct {
 	PeerAddrs  []string
 	Overwrites bool   // The program has overwriteSteps instead of lifecycleSteps.
 	Transacts  bool   // The program has transactionSteps.
+	Sends      bool   // The program has sendSteps.
 	NextKey    string // If it is set, the start after the crash changes to this encryption key.
 }
 
@@ -46,6 +47,9 @@ func (s setup) listSteps() []step {
 	}
 	if s.Transacts {
 		return transactionSteps
+	}
+	if s.Sends {
+		return sendSteps
 	}
 	return lifecycleSteps
 }

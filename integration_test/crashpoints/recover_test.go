@@ -77,6 +77,9 @@ func (p *program) readContent(ctx context.Context) (content, error) {
 	if p.Transacts {
 		return p.readStore(ctx)
 	}
+	if p.Sends {
+		return p.readSent(ctx)
+	}
 
 	stream, err := p.js.Stream(ctx, "S")
 	if err != nil {
