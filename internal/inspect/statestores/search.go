@@ -60,7 +60,7 @@ func Search(ctx context.Context, nc *nats.Conn, cluster, store string, q Query) 
 		}
 
 		for _, m := range page {
-			e := newEntry(bucket, m)
+			e := NewEntry(bucket, m)
 			isMatch := hasValue(m, info.TimeStamp) && e.Key != q.Prefix && strings.HasPrefix(e.Key, q.Prefix)
 			if isMatch && len(r.Entries) == q.Limit {
 				return r, nil

@@ -1,0 +1,88 @@
+package state
+
+import (
+	"context"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/inspect/statestores"
+	"github.com/catga/catga-go/internal/link/statelink"
+	"github.com/catga/catga-go/internal/natsio/read"
+)
+
+// linkedStore implements statelink.Store for the catga command.
+type linkedStore struct{ *bucket }
+
+// newLinkedStore lifts NoProvision, which the command sets only so that it creates no stream by mistake.
+func newLinkedStore(b *bucket) linkedStore {
+	b.noProvision = false
+	b.headroom.NoProvision = false
+	return linkedStore{b}
+}
+
+func (s linkedStore) Snapshot(ctx context.Context, prefix string) ([]statestores.Entry, error) {
+	latest, err := s.readPrefix(ctx, prefix)
+	if err != nil {
+		return nil, err
+	}
+
+	entries := make([]statestores.Entry, 0, len(latest))
+	for _, m := range latest {
+		if !statestores.IsAbsent(m) {
+			entries = append(entries, statestores.NewEntry(s.name, m))
+		}
+	}
+	return entries, nil
+}
+
+func (s linkedStore) Edit(ctx context.Context, keys []string, plan statelink.Plan) error {
+	subjects, set, err := s.checkTransaction(keys, nil)
+	if err != nil {
+		return err
+	}
+
+	return s.transact(ctx, subjects, set.needsFor(len(keys)), func(old []read.Message) ([]*nats.Msg, error) {
+		return s.planChanges(ctx, old, plan)
+	})
+}
+
+// planChanges calls plan, and returns for each key the message that replaces the old one, or nil.
+func (s linkedStore) planChanges(ctx context.Context, old []read.Message, plan statelink.Plan) ([]*nats.Msg, error) {
+	info, err := s.readRecentInfo(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	entries := make([]statestores.Entry, len(old))
+	for i, m := range old {
+		if !statestores.IsAbsent(m) {
+			entries[i] = statestores.NewEntry(s.name, m)
+		}
+	}
+	now := info.latestServerTime()
+	changes, err := plan(entries, now)
+	if err != nil {
+		return nil, err
+	}
+
+	writes := make([]*nats.Msg, len(old))
+	for i, change := range changes {
+		if change == nil {
+			continue
+		}
+
+		var ttl time.Duration
+		if !change.Expires.IsZero() {
+			ttl = max(change.Expires.Sub(now), time.Nanosecond) // A TTL of 0 would make the value permanent.
+		}
+		writes[i] = s.newEntry(old[i], change.Value, lastWriter(old[i].Header), ttl)
+
+		if ttl > 0 { // The TTL was not known when the transaction began.
+			if _, err := s.prepareFor(ctx, needs{ttl: ttl}, writes[i]); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return writes, nil
+}
