@@ -26,7 +26,7 @@ func listRules() []rule {
 		operatorRules, eventRules, scheduleRules, progressRules, advanceRules, monitoringRules, incidentRules, replicaRules, backupRules,
 		backlogRules, membershipRules, retirementRules, callRules, lockRules, logRules, endingRules, cartRules, rerunRules,
 		outboxRules, ownerRules, presenceRules, rushRules, revivalRules, churnRules, transactionRules, expiryRules,
-		fallingDueRules)
+		stateSendRules, fallingDueRules)
 }
 
 // checker applies the rules to a history.

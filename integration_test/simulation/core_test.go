@@ -50,8 +50,11 @@ func (w *world) registerCore(p *process) {
 	w.registerRush(p)
 	w.registerSpread(p)
 	w.registerReruns(p)
-	if w.Does(program.Relay) {
+	if w.Does(program.Relay) || w.SendsWithState() {
 		w.registerPacked(p)
+	}
+	if w.SendsWithState() {
+		w.registerStatements(p)
 	}
 	if w.Does(program.Resign) {
 		cluster.Lead(p.node, election, func(ctx context.Context, t cluster.Term) error {

@@ -241,7 +241,7 @@ func nameJobOf(c *call) string {
 	switch {
 	case isCart(c.Name), isInvoice(c.Name):
 		return c.Name
-	case c.Do == program.Relay:
+	case c.Do == program.Relay, isSending(c):
 		return packedPrefix + c.ID
 	}
 	return c.ID

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
 	"github.com/catga/catga-go/state"
 )
@@ -24,6 +25,7 @@ type bankView struct {
 
 type bankHistory struct {
 	bankCopies []bankView // after each batch of WatchPrefix
+	statements []cluster.Msg[statement]
 	finalBank  bankValues
 	bankErr    error
 }
@@ -55,6 +57,11 @@ func invokeBank(ctx context.Context, p *process, c *call) error {
 		return err
 	}
 
+	sends, err := packSends(ctx, p.node, c)
+	if err != nil {
+		return err
+	}
+
 	switch c.Do {
 	case program.Transact:
 		c.values, err = bank.UpdateMany(ctx, nameAccounts(program.Accounts), func(accounts bankValues) error {
@@ -62,7 +69,7 @@ func invokeBank(ctx context.Context, p *process, c *call) error {
 				accounts[key] = append(accounts[key], c.ID)
 			}
 			return nil
-		})
+		}, sends...)
 	case program.Scan:
 		c.values, err = bank.WithPrefix(ctx, c.Name)
 	case program.Renew:

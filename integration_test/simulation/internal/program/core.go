@@ -45,6 +45,7 @@ func listCoreChances() map[string]int {
 		useMembership: 20, useCalls: 30, useLocks: 30, useState: 25, useTopics: 25, useSelectors: 25, string(List): 15,
 		useCarts: 25, string(Retire): 20, string(Replace): 20, string(RunOnStart): 10, useOutbox: 20,
 		useSpread: 30, useAssign: 40, useReadiness: 20, useSessions: 20, useTransactions: 20, useTTL: 20,
+		useStateSend: 70,
 	}
 }
 

@@ -3,6 +3,7 @@ package program
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 )
 
 // The operations on a state store with accounts and sessions. Each letter of [Accounts] names an account.
@@ -13,6 +14,9 @@ const (
 	GetSession Verb = "get-session" // state.Store.Get
 )
 
+// WithSend is the Op.Value of a [Transact] that also starts a job and sends a keyed message, with state.Send.
+const WithSend = 1
+
 // The keys of that store.
 const (
 	Accounts      = "abcd"
@@ -22,8 +26,14 @@ const (
 
 const (
 	useTransactions = "transactions"
+	useStateSend    = "state-send"
 	useTTL          = "ttl"
 )
+
+// SendsWithState reports whether a program has a transaction with [WithSend].
+func (p Program) SendsWithState() bool {
+	return slices.ContainsFunc(p.Ops, func(op Op) bool { return op.Do == Transact && op.Value == WithSend })
+}
 
 // addTransactions inserts competing operations, also before each fault. It has a random source of its own, and leaves out
 // the programs whose servers may have no space for another store.
@@ -56,6 +66,9 @@ func (g *generator) chooseStoreBurst(next Op) (ops []Op) {
 
 	for range 2 + g.IntN(3) {
 		op := g.chooseStoreOp(feature)
+		if op.Do == Transact && g.on[useStateSend] && !g.oneIn(4) {
+			op.Value = WithSend
+		}
 		op.Node = g.IntN(g.program.Nodes + 1)
 		if g.on[useDeadline] && g.oneIn(3) {
 			op.Deadline = g.program.Latency * Duration(1+g.IntN(16)) / 2
