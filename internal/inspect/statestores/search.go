@@ -33,7 +33,7 @@ type Result struct {
 }
 
 // Search returns the key that equals the prefix, and then the longer ones, least recently changed first. A key that changes
-// meanwhile can be returned again. The error may wrap ErrNoStore.
+// meanwhile can be returned again by a later slice. The error may wrap ErrNoStore.
 func Search(ctx context.Context, nc *nats.Conn, cluster, store string, q Query) (Result, error) {
 	deadline := time.Now().Add(q.Slice)
 	bucket, info, err := findBucket(ctx, nc, cluster, store)
@@ -51,7 +51,8 @@ func Search(ctx context.Context, nc *nats.Conn, cluster, store string, q Query) 
 		}
 	}
 
-	next := read.Query{NextBySubj: FilterOf(bucket, q.Prefix), Batch: q.Limit + 1, MaxBytes: pageBytes}
+	seen := map[string]bool{q.Prefix: true}
+	next := read.Query{NextBySubj: FilterOf(bucket, q.Prefix), Batch: min(q.Limit, maxSearchBatch) + 1, MaxBytes: pageBytes}
 	for {
 		next.Seq = r.Next
 		page, err := readPage(ctx, nc, bucket, next)
@@ -61,12 +62,13 @@ func Search(ctx context.Context, nc *nats.Conn, cluster, store string, q Query) 
 
 		for _, m := range page {
 			e := NewEntry(bucket, m)
-			isMatch := hasValue(m, info.TimeStamp) && e.Key != q.Prefix && strings.HasPrefix(e.Key, q.Prefix)
+			isMatch := hasValue(m, info.TimeStamp) && !seen[e.Key] && strings.HasPrefix(e.Key, q.Prefix)
 			if isMatch && len(r.Entries) == q.Limit {
 				return r, nil
 			}
 			if isMatch {
 				r.Entries = append(r.Entries, e)
+				seen[e.Key] = true
 			}
 
 			r.Next = m.Seq + 1
