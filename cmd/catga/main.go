@@ -138,9 +138,9 @@ unreachable or has no quorum, or the cluster does not exist.`,
 	}
 	add("see", "Inspect:",
 		newStatus(t), newDoctor(t), newTop(t), newNodes(t), newWork(t), newLimits(t), newOwners(t), newEvents(t),
-		newTopics(t), newState(t), newPresence(t), newServers(t), newUI(t))
-	add("repair", "Manage:", newJobs(t), newQueue(t), newDead(t), newGroups(t), newSchedules(t), newStreams(t),
-		newPause(t, "pause"), newPause(t, "resume"), newRetire(t))
+		newTopics(t), newPresence(t), newServers(t), newUI(t))
+	add("repair", "Manage:", newJobs(t), newQueue(t), newDead(t), newGroups(t), newSchedules(t), newState(t),
+		newStreams(t), newPause(t, "pause"), newPause(t, "resume"), newRetire(t))
 	add("messages", "Messages:", newSend(t), newPublish(t), newCall(t))
 	add("run", "Servers and tools:",
 		newDemo(), newServe(t), newBackup(t), newRestore(t), newReplicate(t), newRemove(t), newPermissions(t),

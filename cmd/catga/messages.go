@@ -31,29 +31,35 @@ func readMessage(c *cobra.Command, kind string, args []string) (cluster.Raw, err
 		}
 		return cluster.Raw{Name: kind, Data: []byte("{}")}, nil
 	}
-	data, err := []byte(args[0]), error(nil)
-	if args[0] == "-" {
+	data, err := readJSONArgument(c, "message", args[0])
+	return cluster.Raw{Name: kind, Data: data}, err
+}
+
+// readJSONArgument returns the JSON in arg, or in standard input if arg is "-". Its errors call that JSON what.
+func readJSONArgument(c *cobra.Command, what, arg string) ([]byte, error) {
+	data, err := []byte(arg), error(nil)
+	if arg == "-" {
 		if data, err = io.ReadAll(io.LimitReader(c.InOrStdin(), maxInputBytes+1)); err != nil {
-			return cluster.Raw{}, fmt.Errorf("read the message: %w", err)
+			return nil, fmt.Errorf("read the %s: %w", what, err)
 		}
 		if len(data) > maxInputBytes {
-			return cluster.Raw{}, fmt.Errorf("read the message: %w: standard input has more than %d MiB",
-				cluster.ErrTooLarge, maxInputBytes>>20)
+			return nil, fmt.Errorf("read the %s: %w: standard input has more than %d MiB",
+				what, cluster.ErrTooLarge, maxInputBytes>>20)
 		}
 	}
 	if data, err = decodeText(data); err != nil {
-		return cluster.Raw{}, fmt.Errorf("read the message: %w", err)
+		return nil, fmt.Errorf("read the %s: %w", what, err)
 	}
 	if len(bytes.TrimSpace(data)) == 0 {
-		return cluster.Raw{}, errors.New("the message is empty: pass JSON, such as {}")
+		return nil, fmt.Errorf("the %s is empty: pass JSON, such as {}", what)
 	}
 	if err := unmarshalJSON(data, new(json.RawMessage), true); err != nil {
-		if fileExists(args[0]) {
-			err = fmt.Errorf("%w; to send a file, use: - < %s", err, args[0])
+		if fileExists(arg) {
+			err = fmt.Errorf("%w; to send a file, use: - < %s", err, arg)
 		}
-		return cluster.Raw{}, fmt.Errorf("read the message: %w", err)
+		return nil, fmt.Errorf("read the %s: %w", what, err)
 	}
-	return cluster.Raw{Name: kind, Data: data}, nil
+	return data, nil
 }
 
 // isRedirected reports whether in is a pipe or a file with content, rather than a terminal or the null device.
