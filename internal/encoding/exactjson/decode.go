@@ -50,7 +50,7 @@ func hasLongNumber(data []byte) bool {
 
 // convertNumbers replaces each json.Number that the decoder has stored in an interface.
 func convertNumbers(v reflect.Value) {
-	if !v.IsValid() || v.Kind() != reflect.Pointer && v.Type().Name() != "" && hasMethods(v.Type(), unmarshalerType) {
+	if !v.IsValid() || v.Kind() != reflect.Pointer && v.Type().Name() != "" && DecodesItself(v.Type()) {
 		return
 	}
 	switch v.Kind() {

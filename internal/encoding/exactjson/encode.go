@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/catga/catga-go/internal/outcome"
@@ -77,7 +78,7 @@ func checkValue(v reflect.Value, onSkip func(string)) error {
 	case v.Kind() == reflect.Pointer || v.Kind() == reflect.Interface:
 		return checkValue(v.Elem(), onSkip)
 	}
-	if _, ok := asInterface(v, marshalerType); ok {
+	if _, ok := asInterface(v, marshalerTypes...); ok {
 		reportPromotedMarshaler(v, onSkip)
 		return nil
 	}
@@ -116,12 +117,12 @@ func checkValue(v reflect.Value, onSkip func(string)) error {
 	return nil
 }
 
-// asInterface returns v or its address if encoding/json would call the methods of iface on it.
-func asInterface(v reflect.Value, iface reflect.Type) (any, bool) {
+// asInterface returns v or its address if encoding/json would call the methods of one of the interfaces on it.
+func asInterface(v reflect.Value, ifaces ...reflect.Type) (any, bool) {
 	if v.CanAddr() {
 		v = v.Addr()
 	}
-	if !v.CanInterface() || !v.Type().Implements(iface) {
+	if !v.CanInterface() || !slices.ContainsFunc(ifaces, v.Type().Implements) {
 		return nil, false
 	}
 	return v.Interface(), true

@@ -30,7 +30,7 @@ func (m merger) mergeValue(t reflect.Type, path string, stored, before, after []
 	switch {
 	case bytes.Equal(stored, before): // Decoding lost nothing.
 		return after
-	case hasMethods(t, unmarshalerType) || hasMethods(t, marshalerType) || hasMethods(t, textMarshalerType):
+	case DecodesItself(t) || hasMethods(t, marshalerTypes...) || hasMethods(t, textMarshalerType):
 		m.reportDropped(path, stored, before, after)
 		return after
 	case t.Kind() == reflect.Struct || t.Kind() == reflect.Map:
@@ -55,7 +55,7 @@ func (m merger) mergeObject(t reflect.Type, path string, stored, before, after [
 		if t.Kind() == reflect.Map {
 			f.typ = t.Elem()
 		} else if known, ok := layoutOf(t).lookup(name); ok {
-			f, elemPath = known, joinPath(path, known.name)
+			f, elemPath = known, known.extendPath(path)
 		} else {
 			if a[name] == nil {
 				a[name], changed = value, true
@@ -67,7 +67,7 @@ func (m merger) mergeObject(t reflect.Type, path string, stored, before, after [
 			merged := m.mergeValue(f.typ, elemPath, value, b[f.name], a[f.name])
 			changed = changed || !bytes.Equal(merged, a[f.name])
 			a[f.name] = merged
-		case b[f.name] == nil && t.Kind() == reflect.Struct && derefType(f.typ).Kind() == reflect.Struct:
+		case b[f.name] == nil && !f.isCatchAll && t.Kind() == reflect.Struct && derefType(f.typ).Kind() == reflect.Struct:
 			// The omitzero option has omitted a struct whose known fields are zero. It may still have unknown ones.
 			target := a[f.name]
 			if target == nil {

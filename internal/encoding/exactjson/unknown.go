@@ -13,7 +13,7 @@ func ReportUnknown(t reflect.Type, stored []byte, onUnknown func(path string)) {
 
 func reportUnknown(t reflect.Type, path string, stored []byte, onUnknown func(path string)) {
 	t = derefType(t)
-	if hasMethods(t, unmarshalerType) {
+	if DecodesItself(t) {
 		return
 	}
 
@@ -21,7 +21,7 @@ func reportUnknown(t reflect.Type, path string, stored []byte, onUnknown func(pa
 	case reflect.Struct:
 		for name, value := range parseAs[object](stored) {
 			if f, ok := layoutOf(t).lookup(name); ok {
-				reportUnknown(f.typ, joinPath(path, f.name), value, onUnknown)
+				reportUnknown(f.typ, f.extendPath(path), value, onUnknown)
 			} else {
 				onUnknown(joinPath(path, name))
 			}

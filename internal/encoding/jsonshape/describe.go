@@ -1,13 +1,12 @@
 package jsonshape
 
 import (
-	"cmp"
 	"encoding"
 	"encoding/json"
 	"reflect"
-	"slices"
-	"strings"
 	"time"
+
+	"github.com/catga/catga-go/internal/encoding/exactjson"
 )
 
 const (
@@ -26,15 +25,16 @@ func Describe(t reflect.Type) string {
 }
 
 func buildExample(t reflect.Type, depth int) any {
-	implements := reflect.PointerTo(t).Implements
-	switch kind := t.Kind(); {
-	case depth < 0:
+	if t == nil || depth < 0 {
 		return nil
+	}
+
+	switch kind := t.Kind(); {
 	case t == reflect.TypeFor[time.Time]():
 		return "2030-01-31T15:04:05Z"
-	case implements(reflect.TypeFor[json.Unmarshaler]()), t == reflect.TypeFor[json.Number]():
+	case exactjson.DecodesItself(t), t == reflect.TypeFor[json.Number]():
 		return nil
-	case implements(reflect.TypeFor[encoding.TextUnmarshaler]()), kind == reflect.String:
+	case reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.TextUnmarshaler]()), kind == reflect.String:
 		return ""
 	case kind == reflect.Bool:
 		return false
@@ -56,33 +56,8 @@ func buildExample(t reflect.Type, depth int) any {
 
 func buildFields(t reflect.Type, depth int) map[string]any {
 	fields := map[string]any{}
-	for f := range t.Fields() {
-		tag := f.Tag.Get("json")
-		name, options, _ := strings.Cut(tag, ",")
-		inner := f.Type
-		if inner.Kind() == reflect.Pointer {
-			inner = inner.Elem()
-		}
-		switch {
-		case tag == "-":
-		case f.Anonymous && name == "" && inner.Kind() == reflect.Struct:
-			if depth > 0 {
-				addMissing(fields, buildFields(inner, depth-1))
-			}
-		case !f.IsExported():
-		case slices.Contains(strings.Split(options, ","), "string"):
-			fields[cmp.Or(name, f.Name)] = nil
-		default:
-			fields[cmp.Or(name, f.Name)] = buildExample(f.Type, depth-1)
-		}
+	for name, fieldType := range exactjson.Fields(t) {
+		fields[name] = buildExample(fieldType, depth-1)
 	}
 	return fields
-}
-
-func addMissing(fields, promoted map[string]any) {
-	for name, value := range promoted {
-		if _, exists := fields[name]; !exists {
-			fields[name] = value
-		}
-	}
 }
