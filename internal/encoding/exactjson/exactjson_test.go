@@ -211,6 +211,16 @@ func TestMerge(t *testing.T) {
 			func(c *cart) { c.Items[0].N++; c.Items[1].N++ },
 			`{"Items":[{"N":2},{"N":3}]}`, "Items[].NewItems[].New",
 		},
+		{
+			`{"ByName":{"a":{"N":1,"New":2}}}`,
+			func(c *cart) { c.ByName = map[string]item{"b": {2}} },
+			`{"ByName":{"b":{"N":2}}}`, "ByName[].New",
+		},
+		{
+			`{"Main":{"N":1,"New":2},"Extra":{"N":3}}`,
+			func(c *cart) { *c.Main, c.Extra = c.Extra, *c.Main },
+			`{"Extra":{"N":1},"Main":{"N":3,"New":2}}`, "Main.New",
+		},
 		{`{"Total":{"Euros":2}}`, func(*cart) {}, `{"Total":{"Cents":200}}`, "Total.Euros"},
 	} {
 		var v cart

@@ -14,9 +14,10 @@ import (
 // decoded from it, and after is the encoding of the modified T. Merge returns after, plus the members of stored that T
 // does not know.
 //
-// There are two cases in which an unknown member cannot be kept, and Merge calls onDrop with its path instead. A
+// There are three cases in which an unknown member cannot be kept, and Merge calls onDrop with its path instead. A
 // modified array element has no identity that links it to a stored element. A type with its own UnmarshalJSON may have
-// migrated the member to another one, so keeping it would apply the migration again.
+// migrated the member to another one, so keeping it would apply the migration again. And a member does not follow a
+// value that moves to another map key or field.
 func Merge[T any](stored, before, after []byte, onDrop func(path string)) []byte {
 	return merger{onDrop}.mergeValue(reflect.TypeFor[T](), "", stored, before, after)
 }
@@ -48,6 +49,8 @@ func (m merger) mergeObject(t reflect.Type, path string, stored, before, after [
 	if a == nil {
 		return after
 	}
+	moved := findMoved(b, a, t.Kind() == reflect.Map)
+
 	changed := false
 	for name, value := range s {
 		f := field{name: name}
@@ -62,6 +65,11 @@ func (m merger) mergeObject(t reflect.Type, path string, stored, before, after [
 			}
 			continue
 		}
+
+		if moved[f.name] {
+			m.reportUndecoded(f.typ, elemPath, value, b[f.name])
+		}
+
 		switch {
 		case b[f.name] != nil && a[f.name] != nil:
 			merged := m.mergeValue(f.typ, elemPath, value, b[f.name], a[f.name])

@@ -18,8 +18,8 @@ func WarnSkipped(log *slog.Logger) func(field string) {
 
 // WarnDropped returns an onDrop callback for [Merge] that logs one warning per field.
 func WarnDropped(log *slog.Logger) func(path string) {
-	return warnOnce(log, "an update drops a stored field that this program does not know: "+
-		"deploy a new field to all nodes before using it")
+	return warnOnce(log, "an update drops a stored field that this program does not know, "+
+		"or leaves it behind when its value moves: deploy a new field to all nodes before using it")
 }
 
 // WarnContinued returns an onUnknown callback for [ReportUnknown] that logs one warning per field of a job's input.
