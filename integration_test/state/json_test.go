@@ -115,3 +115,33 @@ func TestMistakesWithBy(t *testing.T) {
 		}
 	}
 }
+
+func TestMovedValueReportsItsUnknownFields(t *testing.T) {
+	type ticket struct{ User string }
+	type seats = map[string]ticket
+	for name, c := range map[string]struct {
+		change func(seats)
+		warns  bool
+	}{
+		"move":          {func(s seats) { s["c"] = s["a"]; delete(s, "a") }, true},
+		"move and edit": {func(s seats) { s["c"] = ticket{"Ann"}; delete(s, "a") }, true},
+		"swap":          {func(s seats) { s["a"], s["b"] = s["b"], s["a"] }, true},
+		"edit":          {func(s seats) { s["a"], s["b"], s["c"] = ticket{"x"}, ticket{"y"}, ticket{"z"} }, false},
+		"delete":        {func(s seats) { s["b"] = ticket{"x"}; delete(s, "a") }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			natstest.Bubble(t, func(t *testing.T) {
+				nc := natstest.Memory(t).Dial(t)
+				newer, _ := openLogged[map[string]string](t, nc)
+				noError(t, setAll(t, newer, map[string]map[string]string{"a": {"User": "ann", "Phone": "1"}, "b": {"User": "bob"}}))
+
+				older, logs := openLogged[ticket](t, nc)
+				_, err := older.UpdateMany(t.Context(), []string{"a", "b", "c"}, func(s seats) error { c.change(s); return nil })
+				noError(t, err)
+				if got := strings.Contains(logs.String(), "field=Phone"); got != c.warns {
+					t.Errorf("warned = %v, want %v: %s", got, c.warns, logs)
+				}
+			})
+		})
+	}
+}
