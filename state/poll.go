@@ -11,7 +11,7 @@ const (
 	// pollInterval is how often a watcher polls. A new stream leader does not republish its predecessor's writes, and no
 	// server announces that a message has expired or was purged.
 	pollInterval = time.Second
-	// countInterval is how often the watcher of a prefix looks for purged keys that new keys of the store may be masking.
+	// countInterval is how often the watcher of a prefix looks for purged keys in a store that keeps changing.
 	countInterval = 30 * time.Second
 )
 
@@ -20,10 +20,11 @@ type pollState struct {
 	created  time.Time
 	firstSeq uint64
 	messages uint64
+	shrunkAt time.Time // when the number of messages last fell
 
-	// When the subjects of the scope were last counted, and the last sequence at that time.
-	countedAt  time.Time
-	countedSeq uint64
+	// When the subjects of the scope were last counted, and the last sequence and the number of messages at that time.
+	countedAt                   time.Time
+	countedSeq, countedMessages uint64
 }
 
 // poll detects the changes that come without a notification: writes that were not republished, expired keys, purged
@@ -121,9 +122,16 @@ func (w *watcher) countStored(ctx context.Context, state jetstream.StreamState) 
 		return int(state.Msgs), nil
 	}
 
-	hasShrunk := state.Msgs < w.polls.messages
-	isDue := state.LastSeq != w.polls.countedSeq && time.Since(w.polls.countedAt) >= countInterval
-	if len(w.entries) == 0 || (!hasShrunk && !isDue) {
+	// A store with expiring keys or with an outbox shrinks all the time, so only a rare loss of messages suggests a purge.
+	suggestsPurge := false
+	if state.Msgs < w.polls.messages {
+		suggestsPurge = time.Since(w.polls.shrunkAt) >= countInterval
+		w.polls.shrunkAt = time.Now()
+	}
+
+	hasChanged := state.LastSeq != w.polls.countedSeq || state.Msgs != w.polls.countedMessages
+	isDue := hasChanged && time.Since(w.polls.countedAt) >= countInterval
+	if len(w.entries) == 0 || (!suggestsPurge && !isDue) {
 		return len(w.entries), nil
 	}
 
@@ -134,6 +142,7 @@ func (w *watcher) countStored(ctx context.Context, state jetstream.StreamState) 
 
 	w.polls.countedAt = time.Now()
 	w.polls.countedSeq = state.LastSeq
+	w.polls.countedMessages = state.Msgs
 	return stored, nil
 }
 

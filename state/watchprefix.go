@@ -16,7 +16,7 @@ import (
 // the copy equals the store at some moment, so it never has a part of a transaction.
 //
 // A batch is sorted by key, and can skip intermediate values. A value that expires is reported as deleted within about a
-// second. A key that an operator purges from a busy store can take 30 s.
+// second. A key that an operator purges can take 30 s if other keys are changing or expiring.
 //
 // NATS filters as for [Store.WithPrefix], so a prefix that ends with a dot costs about as much as the keys that it matches.
 // WatchPrefix resumes after an outage. If NATS has lost writes or was restored, the next batch corrects the copy.

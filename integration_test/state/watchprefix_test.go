@@ -203,6 +203,60 @@ func TestWatchersReportAMassExpiry(t *testing.T) {
 	}
 }
 
+func TestMassExpiryIsStoredByOneWatcher(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		const keys, watchers = 500, 8
+		srv := natstest.Memory(t)
+		values := series("s.", keys, 1)
+		noError(t, setAll(t, openNumbers(t, srv.Dial(t)), values, state.TTL(time.Minute, slices.Collect(maps.Keys(values))...)))
+
+		var copies []*cache
+		for range watchers {
+			copies = append(copies, cachePrefix(t, openNumbers(t, srv.Dial(t)), "s.", nil))
+		}
+		writes, err := srv.Dial(t).SubscribeSync("$KV." + bucket + ".s.>")
+		noError(t, err)
+
+		time.Sleep(time.Minute + 2*time.Second) // The values expire.
+		for _, c := range copies {
+			c.wantAfter(t, 0, numbers{})
+		}
+		if got, _, _ := writes.Pending(); got < keys || got > 2*keys {
+			t.Errorf("%d watchers have made %d writes for %d expiries, want about one for each", watchers, got, keys)
+		}
+	})
+}
+
+func TestOtherExpiriesCostNarrowWatchersLittle(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		const watchers, seconds = 20, 25
+		srv := natstest.Memory(t)
+		writer := openNumbers(t, srv.Dial(t))
+		for i := range seconds + 10 {
+			noError(t, increment(t, writer, fmt.Sprint("session.", i), state.TTL(time.Duration(i+1)*time.Second)))
+		}
+
+		nc := srv.Dial(t)
+		s := openNumbers(t, nc)
+		var last *cache
+		for i := range watchers {
+			noError(t, increment(t, writer, fmt.Sprint("user.", i, ".plan")))
+			last = cachePrefix(t, s, fmt.Sprint("user.", i, "."), nil)
+		}
+
+		time.Sleep(15 * time.Second) // The server starts to remove a session per second.
+		before := nc.Stats().OutMsgs
+		time.Sleep(seconds * time.Second) // The watchers poll.
+		if got := nc.Stats().OutMsgs - before; got > seconds*watchers/4 {
+			t.Errorf("the watchers made %d requests in %d s, want little more than their shared polls", got, seconds)
+		}
+
+		_, stream := streamOf(t, nc)
+		noError(t, stream.Purge(t.Context(), jetstream.WithPurgeSubject(fmt.Sprint("$KV.", bucket, ".user.", watchers-1, ".plan"))))
+		last.wantAfter(t, 32*time.Second, numbers{})
+	})
+}
+
 func TestCollectedSessionsCostAWatcherNoScan(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		nc := natstest.Memory(t).Dial(t)
