@@ -9,10 +9,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/natstest/fakesql"
+	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/sqltx"
+	"github.com/catga/catga-go/state"
 )
 
 func TestStuckOutboxIsAFinding(t *testing.T) {
@@ -69,4 +73,38 @@ func TestStuckOutboxIsAFinding(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestStuckOutboxOfAStoreIsAFinding(t *testing.T) {
+	natstest.Heavy(t)
+	runScene(t, func(s *scene) {
+		ctx := s.t.Context()
+		n := s.Node("shop-1", func(n *cluster.Node) {
+			cluster.Handle(n, func(context.Context, *cluster.Msg[receipt]) error { return nil })
+		})
+		orders, err := state.Open[int](ctx, n, "orders")
+		s.must(err)
+		packed, err := n.Pack(ctx, cluster.Any(), receipt{})
+		s.must(err)
+
+		js, err := jetstream.New(n.Conn())
+		s.must(err)
+		work, err := js.Stream(ctx, wire.Cluster(n.Cluster()).Stream(wire.Work))
+		s.must(err)
+		full := work.CachedInfo().Config
+		full.MaxBytes = 1
+		_, err = js.UpdateStream(ctx, full)
+		s.must(err)
+
+		_, err = orders.Update(ctx, "17", func(*int) error { return nil }, state.Send(packed...))
+		s.must(err)
+		s.wait(68 * time.Second)
+		_, f, _ := s.diagnose(codeOutboxStuck)
+		s.wantText(f.Detail+scrape(s.sender), "is still in the store", "full", `catga_outbox_oldest_seconds{database="state.orders"} 6`)
+
+		_, err = js.UpdateStream(ctx, work.CachedInfo().Config)
+		s.must(err)
+		s.wait(10 * time.Second)
+		s.wantText(scrape(s.sender), `catga_outbox_oldest_seconds{database="state.orders"} 0`)
+	})
 }

@@ -85,7 +85,8 @@ func TestDeletedRowsCauseNoScanOfAWatcher(t *testing.T) {
 		defer watching.Wait()
 		defer cancel()
 		watching.Go(func() {
-			for range s.WatchPrefix(ctx, "") {
+			for _, err := range s.WatchPrefix(ctx, "") {
+				must(0, err)
 			}
 		})
 		natsio.Sleep(ctx, time.Second)

@@ -294,7 +294,11 @@ func TestUnsentMessagesAreNoValues(t *testing.T) {
 				t.Errorf("a watcher got %+v and %v, want only the key k", change, err)
 			}
 		}
-		watchers.Go(func() { s.Watch(ctx)(func(change state.Change[int], err error) bool { check(change, err); return true }) })
+		watchers.Go(func() {
+			for change, err := range s.Watch(ctx) {
+				check(change, err)
+			}
+		})
 		watchers.Go(func() {
 			for batch, err := range s.WatchPrefix(ctx, "") {
 				for _, change := range batch {
