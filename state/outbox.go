@@ -202,7 +202,7 @@ func (o *outbox) monitor(ctx context.Context) {
 	latest.Store(&vitals.OutboxReading{At: time.Now()})
 	nodelocal.Get(o.node, vitals.NewOutboxes).Add(func(now time.Time) vitals.OutboxReport {
 		r := latest.Load().Report(now)
-		r.Database = "state." + o.store
+		r.Database = wire.OutboxName(o.store)
 		r.IsStore = true
 		r.LastError = o.relay.failure.Describe(now)
 		return r
