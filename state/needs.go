@@ -38,13 +38,15 @@ func (n needs) chooseUpgradeCommand(c jetstream.StreamConfig) string {
 	return strings.Join(commands, " && ")
 }
 
-// checkSetup returns an error if NATS cannot keep the guarantees of the write in a stream.
-func (n needs) checkSetup(info *jetstream.StreamInfo) error {
+// checkSetup returns an error if NATS cannot keep the guarantees of the write in a stream. isStandalone means that its
+// server is known not to be clustered.
+func (n needs) checkSetup(info *jetstream.StreamInfo, isStandalone bool) error {
 	c := info.Config
 	switch {
-	case n.batch && maySplitBatches(info):
+	case n.batch && maySplitBatches(info) && !isStandalone:
 		return fmt.Errorf("%w: with one replica in a NATS cluster, a crash can leave half a transaction: "+
-			"fix it with: nats stream edit %s --replicas=3", cluster.ErrDiffers, c.Name)
+			"fix it with: nats stream edit %s --replicas=3 (on a single server, remove its cluster name, "+
+			"or allow this user $JS.API.STREAM.LIST)", cluster.ErrDiffers, c.Name)
 	case n.ttl > 0 && c.SubjectDeleteMarkerTTL > 0:
 		return fmt.Errorf("%w: the store has delete markers, which can erase the renewal of a value with a TTL: "+
 			"fix it with: nats stream edit %s --subject-del-markers-ttl=0", cluster.ErrDiffers, c.Name)
@@ -74,7 +76,8 @@ func checkOutboxSetup(c jetstream.StreamConfig) error {
 }
 
 // maySplitBatches reports whether a kill of the server can leave a part of a batch. A standalone server completes the batch
-// when it starts, and replicas have it in their Raft log, but a clustered server with the only copy does neither.
+// when it starts, and replicas have it in their Raft log, but a clustered server with the only copy does neither. The report
+// of a standalone server with a cluster name looks like the latter: see checkStandalone.
 func maySplitBatches(info *jetstream.StreamInfo) bool {
 	if info.Config.Replicas > 1 || info.Config.Storage == jetstream.MemoryStorage || info.Cluster == nil {
 		return false

@@ -2,6 +2,7 @@ package read
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -27,7 +28,6 @@ func Streams(ctx context.Context, nc *nats.Conn, c wire.Cluster, match func(name
 // AccountStreams is like Streams for a caller that belongs to no cluster. The leases of the streams confirm the list, so
 // match must accept the members bucket of every cluster.
 func AccountStreams(ctx context.Context, nc *nats.Conn, match func(name string) bool) ([]*jetstream.StreamInfo, error) {
-	const subject = "$JS.API.STREAM.LIST"
 	var all []*jetstream.StreamInfo
 	for offset := 0; ; {
 		var page struct {
@@ -35,8 +35,8 @@ func AccountStreams(ctx context.Context, nc *nats.Conn, match func(name string) 
 			Missing      []string
 			Total, Limit int
 		}
-		if err := natsio.RequestAPI(ctx, nc, subject, fmt.Appendf(nil, `{"offset":%d}`, offset), &page); err != nil {
-			return nil, access.ExplainTimeout(nc, err, subject)
+		if err := natsio.RequestAPI(ctx, nc, streamListSubject, fmt.Appendf(nil, `{"offset":%d}`, offset), &page); err != nil {
+			return nil, access.ExplainTimeout(nc, err, streamListSubject)
 		}
 		for _, info := range page.Streams {
 			if !hasRecentQuorum(replicas.OfStream(info)) {
@@ -53,4 +53,28 @@ func AccountStreams(ctx context.Context, nc *nats.Conn, match func(name string) 
 			return all, nil
 		}
 	}
+}
+
+// IsStandalone reports whether the server of a stream runs JetStream without clustering. Such a server can still have a
+// cluster name, and then describes the stream exactly like a clustered server with its only replica, except in a listing.
+// The result is false if the NATS user may not list streams.
+func IsStandalone(ctx context.Context, nc *nats.Conn, c jetstream.StreamConfig) (bool, error) {
+	if len(c.Subjects) == 0 || !access.Allows(ctx, nc, streamListSubject) {
+		return false, nil
+	}
+
+	var page struct {
+		Streams []*jetstream.StreamInfo
+		Missing []string // Only a cluster has these, and it may describe them without Cluster.
+	}
+	err := natsio.Retry(ctx, nc, func(ctx context.Context) error {
+		err := natsio.RequestAPI(ctx, nc, streamListSubject, fmt.Appendf(nil, `{"subject":%q}`, c.Subjects[0]), &page)
+		return access.ExplainTimeout(nc, err, streamListSubject)
+	})
+	if errors.Is(err, natsio.ErrDenied) {
+		return false, nil
+	}
+
+	isUnclustered := func(info *jetstream.StreamInfo) bool { return info.Config.Name == c.Name && info.Cluster == nil }
+	return len(page.Missing) == 0 && slices.ContainsFunc(page.Streams, isUnclustered), err
 }
