@@ -57,19 +57,22 @@ func invokeBank(ctx context.Context, p *process, c *call) error {
 		return err
 	}
 
-	sends, err := packSends(ctx, p.node, c)
+	opts, err := packSends(ctx, p.node, c)
 	if err != nil {
 		return err
 	}
 
 	switch c.Do {
 	case program.Transact:
+		if c.Name == "" { // Like the loser of a create-if-absent, it must not make the accounts expire.
+			opts = append(opts, state.TTL(time.Second, nameAccounts(program.Accounts)...))
+		}
 		c.values, err = bank.UpdateMany(ctx, nameAccounts(program.Accounts), func(accounts bankValues) error {
 			for _, key := range nameAccounts(c.Name) {
 				accounts[key] = append(accounts[key], c.ID)
 			}
 			return nil
-		}, sends...)
+		}, opts...)
 	case program.Scan:
 		c.values, err = bank.WithPrefix(ctx, c.Name)
 	case program.Renew:

@@ -17,6 +17,11 @@ var transactionBugs = []bug{
 		old: "for i, m := range tx.writes {", new: "$0 if $on && m == nil { continue };",
 	},
 	{
+		name: "unchanged-value-gets-ttl", feature: "transactions", features: transactionFeatures,
+		under: "state", function: "bucket.mayRenew",
+		new: "if $on { return true }",
+	},
+	{
 		name: "scan-ends-early", feature: "transactions", features: transactionFeatures,
 		under: "state", function: "bucket.readPrefix",
 		old: "collect := func(m read.Message) {", new: "$0 if $on && len(latest) == 3 { return };",
