@@ -193,11 +193,20 @@ func (d recordDocument) toRecord() (record, error) {
 	}
 
 	if d.Expires != nil {
-		expires, err := time.Parse(time.RFC3339, *d.Expires)
+		expires, err := parseExpiry(*d.Expires)
 		if err != nil || expires.IsZero() {
 			return record{}, fmt.Errorf(`"expires" is %.50q: use a time such as "2030-01-31T12:00:00Z", or omit it`, *d.Expires)
 		}
 		r.expires = expires
 	}
 	return r, nil
+}
+
+// parseExpiry accepts RFC 3339, also with a space before the time or without the colon in the offset, as databases write it.
+func parseExpiry(text string) (time.Time, error) {
+	text = strings.Replace(text, " ", "T", 1)
+	if expires, err := time.Parse(time.RFC3339, text); err == nil {
+		return expires, nil
+	}
+	return time.Parse("2006-01-02T15:04:05Z0700", text)
 }

@@ -23,15 +23,16 @@ func TestParseRecordsAcceptsSavedFiles(t *testing.T) {
 	}
 
 	for name, text := range map[string]string{
-		"lines":           first + "\n" + second + "\n",
-		"no final break":  first + "\n" + second,
-		"CRLF":            first + "\r\n" + second + "\r\n",
-		"byte order mark": "\ufeff" + first + "\n" + second,
-		"UTF-16":          string(wide),
-		"empty lines":     "\n" + first + "\n \n\n" + second + "\n\n",
-		"repeated line":   first + "\n" + second + "\n" + first,
-		"array":           " [" + first + "," + second + "]\n",
-		"indented array":  "[\n{\n \"key\": \"ä\",\n \"value\": {\r\n  \"N\": 9007199254740993\n }\n},\n" + second + "\n]",
+		"lines":              first + "\n" + second + "\n",
+		"no final break":     first + "\n" + second,
+		"CRLF":               first + "\r\n" + second + "\r\n",
+		"byte order mark":    "\ufeff" + first + "\n" + second,
+		"UTF-16":             string(wide),
+		"empty lines":        "\n" + first + "\n \n\n" + second + "\n\n",
+		"repeated line":      first + "\n" + second + "\n" + first,
+		"time of a database": first + strings.NewReplacer("T13", " 13", "+01:00", "+0100").Replace(second),
+		"array":              " [" + first + "," + second + "]\n",
+		"indented array":     "[\n{\n \"key\": \"ä\",\n \"value\": {\r\n  \"N\": 9007199254740993\n }\n},\n" + second + "\n]",
 	} {
 		records, err := parseRecords([]byte(text))
 		if err != nil || len(records) != 2 {

@@ -50,7 +50,7 @@ func (t *target) withStore(ctx context.Context, name string, create bool, do fun
 
 	// withObserver would replace such an error with a diagnosis, which does not say what has been written.
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, natsio.ErrNoAnswer) {
-		return &exitError{exitOffline, err}
+		return &exitError{exitOffline, fmt.Errorf("%w (NATS has not responded in time: run catga doctor)", err)}
 	}
 	return err
 }
