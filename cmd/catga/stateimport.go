@@ -24,7 +24,7 @@ const (
 	// importBatchBytes keeps a transaction well below the default max_payload, given importKeyOverhead bytes of headers per key.
 	importBatchBytes, importKeyOverhead = 512 << 10, 400
 	parallelBatches, parallelKeys       = 4, 32
-	// expirySlack is by how much a write can postpone a deadline: its latency, which the timeout of a store limits.
+	// expirySlack is by how much a write can move a deadline: its latency, which the timeout of a store limits.
 	expirySlack = 10 * time.Second
 )
 

@@ -27,7 +27,7 @@ type Change struct {
 	// Value is nil to delete the key, which must have a value.
 	Value []byte
 	// Expires is zero for a permanent value. A stored lifetime counts from the moment at which the server receives the value,
-	// so the latency of the write is added to it.
+	// so the stored deadline differs from it by up to the latency of a request.
 	Expires time.Time
 }
 
