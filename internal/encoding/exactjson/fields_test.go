@@ -6,21 +6,6 @@ import (
 	"testing"
 )
 
-// mergeChange applies a change to a stored T, and returns the result of Merge and the paths that it has reported.
-func mergeChange[T any](t *testing.T, stored string, change func(*T)) (merged string, reported []string) {
-	t.Helper()
-	var v T
-	if err := Unmarshal([]byte(stored), &v); err != nil {
-		t.Fatal(err)
-	}
-
-	before, _ := json.Marshal(v)
-	change(&v)
-	after, _ := json.Marshal(v)
-	merged = string(Merge[T]([]byte(stored), before, after, func(path string) { reported = append(reported, path) }))
-	return merged, reported
-}
-
 // The tag options depend on the version of Go, so the test asks encoding/json which members it decodes.
 func TestKnownMembersAreThoseThatGetDecoded(t *testing.T) {
 	type access struct{ Admin any }

@@ -24,7 +24,7 @@ func TestStreamingMethodsOwnTheirMembers(t *testing.T) {
 		t.Errorf("Marshal() = %v, want nil", err)
 	}
 
-	got, _ := mergeChange(t, `{"Flags":{"admin": true},"New":1}`, func(u *user) { clear(u.Flags.set) })
+	got := mergeChange(t, `{"Flags":{"admin": true},"New":1}`, func(u *user) { clear(u.Flags.set) })
 	if want := `{"Flags":{},"New":1}`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -41,10 +41,24 @@ func TestCatchAllFieldOwnsItsMembers(t *testing.T) {
 	}
 	const stored, want = `{"Rest":1,"a":2,"N":3}`, `{"N":3}`
 
-	if got, _ := mergeChange(t, stored, func(v *withMap) { clear(v.Rest) }); got != want {
+	if got := mergeChange(t, stored, func(v *withMap) { clear(v.Rest) }); got != want {
 		t.Errorf("got %s with a map, want %s", got, want)
 	}
-	if got, _ := mergeChange(t, stored, func(v *withRaw) { v.Rest = nil }); got != want {
+	if got := mergeChange(t, stored, func(v *withRaw) { v.Rest = nil }); got != want {
 		t.Errorf("got %s with raw JSON, want %s", got, want)
 	}
+}
+
+// mergeChange applies a change to a stored T, and returns the result of Merge.
+func mergeChange[T any](t *testing.T, stored string, change func(*T)) string {
+	t.Helper()
+	var v T
+	if err := Unmarshal([]byte(stored), &v); err != nil {
+		t.Fatal(err)
+	}
+
+	before, _ := json.Marshal(v)
+	change(&v)
+	after, _ := json.Marshal(v)
+	return string(Merge[T]([]byte(stored), before, after, func(string) {}))
 }
