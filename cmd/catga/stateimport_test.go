@@ -241,8 +241,10 @@ func testExportUnderTransfers(t *testing.T, count int) {
 	interrupted, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	transfers.Go(func() {
-		for range copied.Watch(interrupted) {
-			interrupt()
+		for _, err := range copied.Watch(interrupted) {
+			if err == nil {
+				interrupt()
+			}
 		}
 	})
 
