@@ -10,7 +10,6 @@ import (
 	"unicode/utf16"
 
 	"github.com/catga/catga-go/internal/inspect/statestores"
-	"github.com/catga/catga-go/internal/wire"
 )
 
 func TestParseRecordsAcceptsSavedFiles(t *testing.T) {
@@ -79,26 +78,23 @@ func TestParseRecordsNamesTheBadLine(t *testing.T) {
 	}
 }
 
-func FuzzRecord(f *testing.F) {
-	f.Add("a", []byte(`{"b": 18446744073709551615, "a":"<\u00e4>", "a":1.50}`))
-	f.Add("\xff\x00", []byte("{\n}"))
-	f.Add(" \"\n\ufffd", []byte{})
-	f.Add(".", []byte("\"\xff\""))
-	f.Add("*", []byte(` [{"key":"a","value":1}]`))
-	f.Fuzz(func(t *testing.T, key string, value []byte) {
-		_, _ = parseRecords(value) // It must not panic.
-		if _, err := wire.Escape("the key", key); err != nil {
-			return
-		}
-
-		e := statestores.Entry{Key: key, Value: value, Expires: time.Unix(2e9, 1)}
+func TestRecordsRoundTrip(t *testing.T) {
+	t.Parallel()
+	for key, value := range map[string]string{
+		"a":           `{"b": 18446744073709551615, "a":"<\u00e4>", "a":1.50}`,
+		"\xff\x00":    "{\n}",
+		" \"\n\ufffd": "",
+		".":           "\"\xff\"",
+		"*":           ` [{"key":"a","value":1}]`,
+	} {
+		e := statestores.Entry{Key: key, Value: []byte(value), Expires: time.Unix(2e9, 1)}
 		line := appendRecord(nil, e)
 		got, err := parseRecords(line)
 		if err != nil || len(got) != 1 || bytes.Count(line, []byte("\n")) != 1 {
 			t.Fatalf("parseRecords(%q) = %v, %v, want one record from one line", line, got, err)
 		}
-		if r := got[0]; r.key != key || r.value == nil || !bytes.Equal(r.value, value) || !r.expires.Equal(e.Expires) {
+		if r := got[0]; r.key != key || r.value == nil || string(r.value) != value || !r.expires.Equal(e.Expires) {
 			t.Errorf("parseRecords(%q) = %+v, want %+v", line, r, e)
 		}
-	})
+	}
 }
