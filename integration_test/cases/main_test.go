@@ -3,6 +3,7 @@
 //
 //   - crowds: many concurrent callers, many dead letters and oversized input stay cheap, counted in requests and bytes.
 //   - events: Publish and Subscribe.
+//   - growth: streams that start small grow as they fill.
 //   - lanes: flow control.
 //   - roundtrips: the sequential round trips of common operations. Computing and storing take no fake time, so the
 //     duration of an operation is a count that does not depend on the machine.

@@ -58,7 +58,7 @@ func (l *lab) createEveryStream(cfg cluster.Config) (map[string]int64, error) {
 }
 
 // A cluster of servers accepts more than it has for a moment, so a successful creation does not prove that the streams fit.
-func TestNodesThatStartTogetherFollowOnePlan(t *testing.T) {
+func TestNodesThatStartTogetherLeaveStorageFree(t *testing.T) {
 	const limit = 512 << 20
 	onOneAndThree(t, "jetstream { max_file_store: 512MB }", func(l *lab) {
 		var all sync.WaitGroup
@@ -74,12 +74,12 @@ func TestNodesThatStartTogetherFollowOnePlan(t *testing.T) {
 		var reserved int64
 		for info := range l.jetStream().ListStreams(l.ctx()).Info() {
 			reserved += info.Config.MaxBytes
-			if info.Config.MaxBytes < limit/40 {
-				l.Errorf("%s has %d bytes, want at least %d", info.Config.Name, info.Config.MaxBytes, limit/40)
+			if info.Config.MaxBytes < limit/64 {
+				l.Errorf("%s has %d bytes, want at least %d", info.Config.Name, info.Config.MaxBytes, limit/64)
 			}
 		}
-		if reserved > limit || reserved < limit/2 {
-			l.Errorf("the streams reserve %d bytes, want most of %d", reserved, limit)
+		if reserved > limit/2 {
+			l.Errorf("the streams reserve %d bytes, want at most half of %d", reserved, limit)
 		}
 	})
 }

@@ -41,7 +41,7 @@ func (t *Trend) Add(s Stream, now time.Time) (left time.Duration, soon bool) {
 	if to.bytes <= from.bytes || s.Bytes >= s.Usable || now.Sub(s.Newest) > troughPeriod {
 		return 0, false
 	}
-	estimate := float64(s.Usable-s.Bytes) / float64(to.bytes-from.bytes) * float64(to.at.Sub(from.at))
+	estimate := float64(max(s.Usable, s.Expected)-s.Bytes) / float64(to.bytes-from.bytes) * float64(to.at.Sub(from.at))
 	if estimate > float64(Horizon) {
 		return 0, false
 	}

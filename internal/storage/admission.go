@@ -80,32 +80,50 @@ func (a *Admission) Admit(ctx context.Context, m *nats.Msg, p Priority) (done fu
 	if !time.Now().Before(a.expires) {
 		a.allowance, a.unchecked = min(a.allowance, a.stale), false
 	}
-	if size > a.allowance && !a.unchecked && !a.measure(ctx, size, p) {
-		return nil, fmt.Errorf("%w: %s", outcome.ErrFull, a.stream)
+	if size > a.allowance && !a.unchecked {
+		if err := a.measure(ctx, size, p); err != nil {
+			return nil, err
+		}
 	}
+
 	a.allowance -= size
 	a.inFlight.Add(size)
 	return func() { a.inFlight.Add(-size) }, nil
 }
 
-// measure renews the allowance, and reports whether size more bytes fit.
-func (a *Admission) measure(ctx context.Context, size int64, p Priority) bool {
-	if !a.js.Conn().IsConnected() || access.WasDenied(a.js.Conn(), "$JS.API.STREAM.INFO."+a.stream) {
-		return true
+// measure renews the allowance. It fails if size more bytes do not fit, or if ctx is done while the stream grows.
+func (a *Admission) measure(ctx context.Context, size int64, p Priority) error {
+	nc := a.js.Conn()
+	if !nc.IsConnected() || access.WasDenied(nc, "$JS.API.STREAM.INFO."+a.stream) {
+		return nil
 	}
+
 	request, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
 	inFlight := a.inFlight.Load()
 	info, err := read.PeekInfo(request, a.js, a.stream)
-	a.unchecked, a.expires = true, time.Now().Add(natsio.RequestTimeout)
 	if err != nil || info.Config.MaxBytes <= 0 {
-		return true
+		a.unchecked = true
+		a.expires = time.Now().Add(natsio.RequestTimeout)
+		return nil
 	}
+
+	info, err = provision.MakeSpace(ctx, nc, info, inFlight+size)
+	if err != nil {
+		return err
+	}
+
 	limit := provision.NominalLimit(info.Config.MaxBytes, info.Config.Metadata)
 	used := int64(info.State.Bytes) + inFlight
 	reserve := reserveOf(limit)
 	free := limit - reserve - used
-	a.unchecked, a.allowance, a.stale = false, free/sendersPerMeasurement, reserve/staleSenders
+	a.allowance = free / sendersPerMeasurement
+	a.stale = reserve / staleSenders
 	a.expires = time.Now().Add(min(time.Duration(float64(free)/fastestFill*float64(time.Second)), maxMeasurementAge))
-	return size <= free+int64(p)*reserve/2 || used < reserve // A single message may be nearly as large as the stream.
+
+	fits := size <= free+int64(p)*reserve/2
+	if !fits && used >= reserve { // A single message may be nearly as large as the stream.
+		return fmt.Errorf("%w: %s", outcome.ErrFull, a.stream)
+	}
+	return nil
 }

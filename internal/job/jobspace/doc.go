@@ -8,6 +8,8 @@
 //	from 90.6 %  the oldest finished jobs are removed, down to 87.5 %
 //	from 96.9 %  new jobs are refused; the rest is for steps and larger outcomes
 //
+// A bucket that has started below its default size grows before it is 87.5 % full, and keeps inputs as if it had grown.
+//
 // If NATS refuses a write of an accepted job all the same, the node tries these remedies in order:
 //
 //	full bucket             remove finished jobs, raise the limit for accepted jobs only, remove index segments

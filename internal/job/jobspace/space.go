@@ -95,7 +95,7 @@ func (s *Space) KeepsInput(r *jobrecord.Record) bool {
 // ReadRetention returns how long finished jobs are really kept. It returns zero if the bucket does not exist, or if the
 // NATS user may not read it.
 func (s *Space) ReadRetention(ctx context.Context) (Retention, error) {
-	u, err := s.bucket.readUsage(ctx)
+	u, err := s.bucket.readUsage(ctx, 0)
 	if err != nil || u.lastSeq == 0 || !s.bucket.mayRequest(ctx, "$JS.API.STREAM.MSG.GET."+s.bucket.name()) {
 		return Retention{}, err
 	}
@@ -178,8 +178,13 @@ func (s *Space) explainRefusal(err error) error {
 // measure reads the size of the bucket into the ledger, with retries.
 func (s *Space) measure(ctx context.Context) (usage, error) {
 	u, err := s.measurements.Do(ctx, struct{}{}, func() (usage, error) {
-		before := s.snapshot()
-		u, err := s.bucket.readUsage(ctx)
+		var before ledger
+		s.update(func() {
+			before = s.ledger
+			s.ledger.largestWaiting = 0
+		})
+
+		u, err := s.bucket.readUsage(ctx, before.incoming())
 		if err == nil {
 			s.update(func() { s.ledger.record(u, before, time.Now()) })
 			if !u.isRoomy() && time.Since(before.probed) > measurementLifetime {

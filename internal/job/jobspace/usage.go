@@ -49,6 +49,7 @@ type usage struct {
 	bytes    int64
 	limit    int64 // the size that the thresholds refer to
 	capacity int64 // the size at which NATS refuses writes; above limit if a node has raised it
+	expected int64 // see provision.ExpectedLimit
 	entries  int64
 	firstSeq uint64
 	lastSeq  uint64
@@ -65,6 +66,7 @@ func usageOf(info *jetstream.StreamInfo) usage {
 		bytes: int64(state.Bytes), limit: provision.NominalLimit(c.MaxBytes, c.Metadata), capacity: c.MaxBytes,
 		entries: int64(state.Msgs), firstSeq: state.FirstSeq, lastSeq: state.LastSeq, now: info.TimeStamp,
 	}
+	u.expected = provision.ExpectedLimit(info)
 	if c.MaxBytes <= 0 { // An operator has removed the limit while nodes were running.
 		u.limit, u.capacity = unlimited, unlimited
 	}
@@ -72,12 +74,13 @@ func usageOf(info *jetstream.StreamInfo) usage {
 		equivalent := float64(c.MaxMsgs) * float64(state.Bytes) / float64(state.Msgs)
 		u.capacity = int64(min(float64(u.capacity), equivalent))
 		u.limit = min(u.limit, u.capacity)
+		u.expected = u.limit
 	}
 	return u
 }
 
 // roomyBytes is the space that data may take which jobs can do without.
-func (u usage) roomyBytes() int64 { return u.limit / (allParts / roomyParts) }
+func (u usage) roomyBytes() int64 { return max(u.limit, u.expected) / (allParts / roomyParts) }
 
 func (u usage) isRoomy() bool { return u.bytes < u.roomyBytes() }
 
@@ -128,6 +131,8 @@ type ledger struct {
 	written  int64 // of all writes
 	// included is how much of admitted, and seen how much of written, the measurement is known to contain.
 	included, seen int64
+
+	largestWaiting int64 // the largest record that awaits the next measurement
 }
 
 // admission is the answer to a request for space.
@@ -145,13 +150,20 @@ func (l *ledger) admit(size int64, isChild, fresh bool, now time.Time) admission
 	headroom, pending := l.usage.headroom(isChild), l.admitted-l.included
 	switch {
 	case fresh && size > headroom:
+		l.largestWaiting = max(l.largestWaiting, size)
 		return needsSpace
 	case fresh && pending == 0:
 	case !fresh && l.isExpired(now), pending+size > headroom/nodeShare:
+		l.largestWaiting = max(l.largestWaiting, size)
 		return needsMeasure
 	}
 	l.admitted += size
 	return granted
+}
+
+// incoming returns how many bytes this node is about to add to the bucket.
+func (l *ledger) incoming() int64 {
+	return l.admitted - l.settled + max(l.largestWaiting, entryOverhead)
 }
 
 // keepsInput reports whether there is space for the input of a job. An input helps to repair a waiting job and to

@@ -38,6 +38,9 @@ type Change struct {
 	Edit func(have *jetstream.StreamInfo, want *jetstream.StreamConfig) error
 	// Force applies the change although a replica may refuse it.
 	Force bool
+
+	// spare makes the change fail unless the servers are known to have this much storage left afterwards.
+	spare int64
 }
 
 // Apply changes the stream that have describes, and returns its new state. The error wraps [outcome.ErrWouldDiscard] if

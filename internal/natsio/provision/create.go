@@ -33,8 +33,8 @@ func (a *provisioner) createStreams(ctx context.Context, missing []jetstream.Str
 		switch {
 		case err == nil:
 			if !isChosen {
-				a.created = append(a.created, c)
-				a.warnIfSmall(c, min(a.wantedSize(missing[0]), smallBytes))
+				a.created = append(a.created, p.findClaim(c.Name))
+				a.warnIfSmall(c, p)
 			}
 			missing = missing[1:]
 		case natsio.Code(err) == codeReplicasNotSupported && a.defaultReplicas && a.Replicas > 1:
@@ -59,18 +59,31 @@ func (a *provisioner) configureStream(c jetstream.StreamConfig, p plan) jetstrea
 	c.Storage = p.storage
 	c.MaxBytes = 0
 	a.Configure(&c)
-	c.MaxBytes = cmp.Or(c.MaxBytes, p.sizes[c.Name])
 
-	if _, isOurs := a.Cluster.LookupStream(c.Name); isOurs && p.budget > 0 {
-		metadata := map[string]string{wire.MetadataBudget: strconv.FormatInt(p.budget, 10)}
-		maps.Copy(metadata, c.Metadata)
-		c.Metadata = metadata
+	metadata := map[string]string{}
+	maps.Copy(metadata, c.Metadata)
+	c.Metadata = metadata
+	if c.MaxBytes == 0 {
+		a.setPlannedSize(&c, p)
 	}
 
 	// A stream that is deleted and recreated must never reuse a sequence, or late acks for old messages would count for
 	// new ones.
 	c.FirstSeq = cmp.Or(c.FirstSeq, uint64(time.Now().UnixMicro()))
 	return c
+}
+
+// setPlannedSize gives a stream its size from the plan. It modifies the metadata.
+func (a *provisioner) setPlannedSize(c *jetstream.StreamConfig, p plan) {
+	if _, isOurs := a.Cluster.LookupStream(c.Name); !isOurs {
+		c.MaxBytes = p.sizes[c.Name]
+		return
+	}
+
+	setAutomaticSize(c, p.sizes[c.Name], p.findClaim(c.Name).want)
+	if p.guess > 0 {
+		c.Metadata[wire.MetadataBudget] = strconv.FormatInt(p.guess, 10)
+	}
 }
 
 func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig) error {
@@ -81,6 +94,7 @@ func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig
 		}
 
 		a.existing[c.Name] = c
+		a.watchGrowth(s.CachedInfo())
 		a.warnIfWindowIsShort(s.CachedInfo().Config)
 		return natsio.CheckVersion(s.CachedInfo().Config.Metadata[versionKey])
 	})
@@ -100,47 +114,50 @@ func (a *provisioner) planAfterRefusal(ctx context.Context, missing []jetstream.
 
 	var reclaimed int64
 	for _, c := range a.created {
-		reclaimed += c.MaxBytes
-	}
-	found, err := a.surveyStreams(ctx, slices.Concat(a.created, missing), p.quota)
-	if err != nil {
-		return p, err
+		reclaimed += a.existing[c.name].MaxBytes
 	}
 
 	free := max(reclaimed, refused-1)
 	_, layout, isInLayout := wire.ParseStream(name)
-	if isInLayout && !layout.OnDemand && reclaimed == 0 && p.budget == 0 {
+	if isInLayout && !layout.OnDemand && reclaimed == 0 && p.supply.free > free {
 		// Nothing is certain yet, and these streams cannot shrink later. Too high a guess would leave nothing for features.
 		free /= cautiousGuessDivisor
 	}
 
-	guess := newSupply(free, found.reserved, 0, found.hasNeighbors)
-	guess.isServer = true
-	p.budget = guess.budget
-	p.sizes = planSizes(found.claims, guess)
+	p.guess = free
+	p.supply.free = free
+	p.claims = slices.Concat(a.created, p.claims)
+	p.sizes = planSizes(p.claims, p.supply)
 	p.sizes[name] = min(p.sizes[name], max(refused/2, minStreamBytes))
-	return p, a.shrinkCreated(ctx, p.sizes)
+	return p, a.shrinkCreated(ctx, p)
 }
 
-// shrinkCreated reduces the streams that this call has created to the given sizes.
-func (a *provisioner) shrinkCreated(ctx context.Context, sizes map[string]int64) error {
+// shrinkCreated reduces the streams that this call has created to their sizes in a new plan.
+func (a *provisioner) shrinkCreated(ctx context.Context, p plan) error {
 	hasShrunk := false
-	for i := range a.created {
-		c := &a.created[i]
-		if c.MaxBytes <= sizes[c.Name] {
-			continue
+	shrink := func(have *jetstream.StreamInfo, want *jetstream.StreamConfig) error {
+		size := p.sizes[want.Name]
+		if want.MaxBytes <= size || neededBytes(have) > size { // Other nodes may be using it already.
+			return ErrUnchanged
 		}
 
-		c.MaxBytes = sizes[c.Name]
-		a.existing[c.Name] = *c
-		have, err := Describe(ctx, a.js, c.Name)
+		a.setPlannedSize(want, p)
+		hasShrunk = true
+		return nil
+	}
+
+	for _, c := range a.created {
+		have, err := Describe(ctx, a.js, c.name)
 		if err != nil {
 			return err
 		}
-		if _, err := Update(ctx, a.js, a.Cluster, have, Limits{MaxBytes: c.MaxBytes}, true); err != nil {
+
+		info, err := Change{Cluster: a.Cluster, Edit: shrink, Force: true}.Apply(ctx, a.js, have)
+		if err != nil {
 			return err
 		}
-		hasShrunk = true
+		a.existing[c.name] = info.Config
+		a.watchGrowth(info)
 	}
 
 	if hasShrunk && !read.IsSingleServer(a.nc) { // Otherwise the leader would refuse ever smaller sizes.
@@ -149,8 +166,13 @@ func (a *provisioner) shrinkCreated(ctx context.Context, sizes map[string]int64)
 	return nil
 }
 
-func (a *provisioner) warnIfSmall(c jetstream.StreamConfig, enough int64) {
-	if c.MaxBytes < enough {
+// warnIfSmall warns if a new stream is small, and would be so even with the share of one that cannot grow.
+func (a *provisioner) warnIfSmall(c jetstream.StreamConfig, p plan) {
+	fixed := p.findClaim(c.Name)
+	fixed.canGrow = false
+	share := startSize(fixed, len(p.claims), p.supply.free, p.supply.defaultSize)
+
+	if max(c.MaxBytes, share) < min(fixed.want, smallBytes) {
 		a.Log.Warn("NATS has little free storage, so a new stream is small and will fill up soon: "+
 			"raise the limits of the server or account, then resize it with `catga streams set`",
 			"stream", c.Name, "bytes", c.MaxBytes)

@@ -2,11 +2,12 @@
 //
 // Ensure never changes the settings of an existing stream: size and age limits are up to the operator. If another
 // setting would break a guarantee, the error contains the command that fixes it. Any number of nodes may create the
-// same streams concurrently.
+// same streams concurrently. A stream that has started below its default size grows as it fills.
 //
 //   - ensure.go finds the missing streams, create.go creates them, and replicas.go chooses their replicas.
-//   - plan.go divides the storage among all streams of a cluster. claims.go and size.go say what each stream wants,
-//     survey.go reads which ones exist, and measure.go finds out how much storage the servers have.
+//   - plan.go chooses their first sizes. claims.go and size.go say what each stream wants, survey.go collects the limits,
+//     and measure.go finds out how much storage the servers have.
+//   - growth.go enlarges a stream before a write, as growthrule.go decides.
 //   - limits.go validates the limits that users choose, and update.go changes them on an existing stream.
 //   - change.go makes every change of a stream, and preflight.go asks its servers first.
 //   - layout.go turns an entry of wire.Layout into a stream configuration, and compare.go checks an existing one.

@@ -157,8 +157,8 @@ func TestEnsureInLimitedAccounts(t *testing.T) {
 		{"max_file: 10G, max_bytes_required: true", true, 1 << 30},
 		{"max_file: 10G, disk_max_stream_bytes: 100M", true, 100 << 20},
 		{"max_file: 10G, max_consumers: 1000", true, 1 << 30},
-		{"max_file: 600M", true, 64 << 20}, // The plan leaves space for state stores.
-		{"max_file: 0, max_mem: 600M", true, 64 << 20},
+		{"max_file: 600M", true, 48 << 20}, // The plan leaves space for other streams.
+		{"max_file: 0, max_mem: 600M", true, 48 << 20},
 		{"max_file: 2M", false, 0},
 		{"max_file: 10G, max_streams: 3", false, 0},
 	}

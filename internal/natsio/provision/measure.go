@@ -36,18 +36,9 @@ type measurement struct {
 	free     int64 // It is set if isScarce is.
 }
 
-// supply returns the storage of the servers, or false if nothing suggests that it is scarce.
-func (m measurement) supply(found survey) (s supply, isScarce bool) {
-	switch {
-	case m.isScarce:
-		s = newSupply(m.free, found.reserved, found.recorded, found.hasNeighbors)
-	case !m.isAmple && found.recorded > 0:
-		s = supply{free: found.recorded, budget: found.recorded}
-	default:
-		return s, false
-	}
-	s.isServer = true
-	return s, true
+// describeInvalidProbe returns a probe that a standalone server refuses in any case.
+func describeInvalidProbe(name string, storage jetstream.StorageType) jetstream.StreamConfig {
+	return jetstream.StreamConfig{Name: name, Storage: storage, Replicas: 1, MaxAge: -1}
 }
 
 // measureServers returns what can be known about the free storage of the servers. enough is the most that matters.
@@ -58,7 +49,7 @@ func (a *provisioner) measureServers(
 		return measurement{}, nil
 	}
 
-	probe := jetstream.StreamConfig{Name: a.Cluster.StorageProbe(), Storage: q.storage, Replicas: 1, MaxAge: -1}
+	probe := describeInvalidProbe(a.Cluster.StorageProbe(), q.storage)
 	if a.Replicas > 1 {
 		probe.Replicas = a.Replicas + 1
 		probe.MaxAge = 0

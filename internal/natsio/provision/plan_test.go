@@ -8,320 +8,272 @@ import (
 	"testing"
 
 	"github.com/nats-io/nats.go/jetstream"
-
-	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/wire"
 )
+
+// These tests run the rules of plan.go and growthrule.go against a model of a server.
 
 const mib = 1 << 20
 
-// listLimits returns the storage limits of the tables, with both sides of each threshold of findFirstSharedRank.
 func listLimits() []int64 {
 	return []int64{
-		256e6, 256 * mib, 400 * mib, 512 * mib, 1e9, 1 << 30, 2 << 30, 3 << 30, 4 << 30, 5 << 30, 6 << 30, 6623 * mib, 6624 * mib,
-		8 << 30, 10e9, 10 << 30, 11231 * mib, 11232 * mib, 12 << 30, 13663 * mib, 13664 * mib, 16 << 30, 20 << 30, 50e9,
+		256e6, 256 * mib, 400 * mib, 512 * mib, 1e9, 1 << 30, 1700e6, 2e9, 2 << 30, 3 << 30, 4 << 30, 5e9, 5 << 30, 6 << 30,
+		7 << 30, 8e9, 8 << 30, 10e9, 10 << 30, 11 << 30, 12 << 30, 14 << 30, 16 << 30, 20e9, 20 << 30, 50e9,
 	}
 }
 
-// step is the short names of the streams that one call of Ensure creates.
-type step []string
+// call is the short names of the streams that one call of Ensure creates.
+type call []string
 
-func listJoinSteps() []step {
-	return []step{{"members", "heartbeats", "locks"}, {"work", "mail", "fanout", "later", "keys", "dead"}}
-}
+var (
+	joinCalls    = []call{{"members", "heartbeats", "locks"}, {"work", "mail", "fanout", "later", "keys", "dead"}}
+	featureCalls = []call{{"jobs"}, {"waits"}, {"events"}, {"lanes"}, {"topics"}}
+	storeCalls   = []call{{"state.a"}, {"state.b"}, {"state.c"}}
+)
 
 // listOrders returns orders in which a cluster can first use every feature and three state stores.
-func listOrders() [][]step {
-	join := listJoinSteps()
-	features := []step{{"jobs"}, {"waits"}, {"events"}, {"lanes"}, {"topics"}}
-	stores := []step{{"state.a"}, {"state.b"}, {"state.c"}}
-	orders := [][]step{
-		slices.Concat(join, features, stores),
-		slices.Concat(join, stores, features),
-		slices.Concat(stores, join, features),
-		slices.Concat(join[:1], []step{slices.Concat(join[1], step{"events", "lanes"})}, features[:2], features[4:], stores),
+func listOrders() [][]call {
+	orders := [][]call{
+		slices.Concat(joinCalls, featureCalls, storeCalls),
+		slices.Concat(joinCalls, storeCalls, featureCalls),
+		slices.Concat(storeCalls, joinCalls, featureCalls),
 	}
 
 	random := rand.New(rand.NewPCG(1, 2))
-	for range 2 {
-		order := slices.Concat(join, features, stores)
+	for range 3 {
+		order := slices.Concat(joinCalls, featureCalls, storeCalls)
 		random.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
 		orders = append(orders, order)
 	}
 	return orders
 }
 
-// modelStorage is a server or an account that reserves the sizes of streams.
-type modelStorage struct {
-	limit     int64
-	isAccount bool
-	free      int64
-	clusters  []*modelCluster
-}
-
-// forEachStorage runs test for a server and an account with each limit. newStorage returns an empty one.
-func forEachStorage(t *testing.T, limits []int64, test func(t *testing.T, newStorage func() *modelStorage)) {
-	for _, limit := range limits {
-		for _, kind := range []string{"server", "account"} {
-			t.Run(fmt.Sprintf("%s with %d MiB", kind, limit/mib), func(t *testing.T) {
-				test(t, func() *modelStorage { return &modelStorage{limit: limit, isAccount: kind == "account", free: limit} })
-			})
-		}
+func defaultSizeOf(name string) int64 {
+	sizes := map[string]int64{"members": MembersBytes, "heartbeats": HeartbeatsBytes, "locks": LocksBytes, "later": LaterBytes}
+	if size, ok := sizes[name]; ok {
+		return size
 	}
+	return defaultBytes
 }
 
-// modelCluster creates its streams in a modelStorage.
+type modelServer struct{ free int64 }
+
+// modelCluster creates its streams in a modelServer.
 type modelCluster struct {
-	provisioner
-	storage *modelStorage
-	stores  []string
-	sizes   map[string]int64 // by short name
-
-	cannotList bool // Its NATS user has the permissions that Catga generates.
-	isStale    bool // The servers have not reported any reservation to their leader.
+	t       *testing.T
+	server  *modelServer
+	chosen  map[string]int64
+	isFixed bool // Its streams cannot grow.
+	streams map[string]jetstream.StreamConfig
 }
 
-func (s *modelStorage) newCluster(chosen map[string]int64) *modelCluster {
-	c := &modelCluster{storage: s, sizes: map[string]int64{}}
-	c.Cluster = wire.Cluster(fmt.Sprint("c", len(s.clusters)))
-	c.existing = map[string]jetstream.StreamConfig{}
-	c.Configure = func(config *jetstream.StreamConfig) {
-		named, _ := c.Cluster.LookupStream(config.Name)
-		Limits{MaxBytes: chosen[named.Short]}.Apply(config)
-	}
-	for short := range chosen {
-		if named, _ := c.Cluster.LookupStream(short); named.Store != "" {
-			c.stores = append(c.stores, named.Name)
-		}
-	}
-
-	s.clusters = append(s.clusters, c)
-	return c
+func (s *modelServer) newCluster(t *testing.T) *modelCluster {
+	return &modelCluster{t: t, server: s, streams: map[string]jetstream.StreamConfig{}}
 }
 
-func defaultSize(short string) int64 {
-	for _, size := range listLayoutSizes() {
-		if size.stream.ShortName() == short {
-			return size.bytes
-		}
-	}
-	return 0
-}
+func newModel(t *testing.T, limit int64) *modelCluster { return (&modelServer{limit}).newCluster(t) }
 
-func (c *modelCluster) create(t *testing.T, steps ...step) *modelCluster {
-	t.Helper()
-	for _, names := range steps {
-		var missing []jetstream.StreamConfig
-		for _, short := range names {
-			named, _ := c.Cluster.LookupStream(short)
-			missing = append(missing, jetstream.StreamConfig{Name: named.Name, MaxBytes: defaultSize(short)})
+func (c *modelCluster) create(calls ...call) *modelCluster {
+	c.t.Helper()
+	for _, names := range calls {
+		s := supply{free: c.server.free, defaultSize: defaultBytes}
+		for name, size := range c.chosen {
+			if _, exists := c.streams[name]; exists {
+				s.chosenEarlier += size
+			} else if !slices.Contains(names, name) {
+				s.chosenLater += size
+			}
 		}
 
-		p := c.plan(missing)
-		for i, short := range names {
-			config := c.configureStream(missing[i], p)
-			if config.MaxBytes > c.storage.free && c.isStale && c.cannotList {
-				// Neither source reveals the other stores, so only the refusal does. The node then measures again.
-				c.isStale = false
-				p = c.plan(missing[i:])
-				config = c.configureStream(missing[i], p)
-			}
+		var claims []claim
+		for _, name := range names {
+			canGrow := !c.isFixed && name != "later"
+			claims = append(claims, claim{name: name, want: defaultSizeOf(name), chosen: c.chosen[name], canGrow: canGrow})
+		}
 
-			c.storage.free -= config.MaxBytes
-			if c.storage.free < 0 {
-				t.Fatalf("%s of %s does not fit with %d bytes after %v", short, c.Cluster, config.MaxBytes, c.sizes)
-			}
-
-			c.existing[config.Name] = config
-			c.sizes[short] = config.MaxBytes
-			named, _ := c.Cluster.LookupStream(short)
-			if named.Store != "" && !c.cannotList && !slices.Contains(c.stores, named.Name) {
-				c.stores = append(c.stores, named.Name)
-			}
+		for name, size := range planSizes(claims, s) {
+			config := jetstream.StreamConfig{Metadata: map[string]string{}, AllowMsgSchedules: name == "later" || name == "waits"}
+			setAutomaticSize(&config, size, defaultSizeOf(name))
+			c.streams[name] = config
+			c.server.free -= size
+		}
+		if c.server.free < 0 {
+			c.t.Fatalf("%v do not fit: %v", names, c.sizes())
 		}
 	}
 	return c
 }
 
-func (c *modelCluster) plan(missing []jetstream.StreamConfig) plan {
-	q := quotaOf(nil, 1)
-	found := c.summarizeStreams(missing, c.stores, q)
-	found.hasNeighbors = !c.cannotList && slices.ContainsFunc(c.storage.clusters, func(other *modelCluster) bool {
-		return other != c && len(other.sizes) > 0
-	})
+// fill writes to a stream until it has the given size or is full, and returns its size.
+func (c *modelCluster) fill(name string, wanted int64) int64 {
+	for {
+		config := c.streams[name]
+		used := level(config, dueParts) + 1
+		if config.AllowMsgSchedules && 2*used > wanted || used > wanted {
+			return config.MaxBytes
+		}
 
-	free := c.storage.free
-	if c.isStale && !c.storage.isAccount {
-		free = c.storage.limit
-	}
-	measured := measurement{isScarce: true, free: free}
-	if c.storage.isAccount || free >= sumClaims(found.claims) {
-		measured = measurement{isAmple: true}
-	}
+		target := growthTarget(config)
+		steps := listSteps(config, used, target)
+		i := slices.IndexFunc(steps, func(s step) bool { return s.size-config.MaxBytes+s.spare <= c.server.free })
+		if i < 0 {
+			return config.MaxBytes
+		}
 
-	q.isLimited = c.storage.isAccount
-	q.free = free
-	return makePlan(found, q, measured)
+		c.server.free -= steps[i].size - config.MaxBytes
+		setAutomaticSize(&config, steps[i].size, target)
+		c.streams[name] = config
+	}
 }
 
-// smallest returns the smallest size of a stream outside the registry.
-func (c *modelCluster) smallest() int64 {
-	sizes := maps.Clone(c.sizes)
-	for _, short := range listJoinSteps()[0] {
-		delete(sizes, short)
+func (c *modelCluster) sizes() map[string]int64 {
+	sizes := map[string]int64{}
+	for name, config := range c.streams {
+		sizes[name] = config.MaxBytes
 	}
-	return slices.Min(slices.Collect(maps.Values(sizes)))
+	return sizes
 }
 
-func TestEverythingFitsInAnyOrder(t *testing.T) {
-	natstest.Heavy(t)
-	forEachStorage(t, listLimits(), func(t *testing.T, newStorage func() *modelStorage) {
-		for i, order := range listOrders() {
-			c := newStorage().newCluster(nil)
-			c.cannotList = i%2 == 1
-			c.isStale = i%3 == 2
-			c.create(t, order...)
+func forEachLimitAndOrder(t *testing.T, test func(t *testing.T, limit int64, order []call)) {
+	for _, limit := range listLimits() {
+		t.Run(fmt.Sprint(limit/mib, " MiB"), func(t *testing.T) {
+			for _, order := range listOrders() {
+				test(t, limit, order)
+			}
+		})
+	}
+}
 
-			if least := min(c.storage.limit/40, smallBytes); c.smallest() < least {
-				t.Errorf("order %v gives %v, want at least %d bytes each", order, c.sizes, least)
+func TestAnyStreamGrowsIntoTheFreeStorage(t *testing.T) {
+	forEachLimitAndOrder(t, func(t *testing.T, limit int64, order []call) {
+		for _, name := range slices.Concat(order...) {
+			c := newModel(t, limit).create(order...)
+			want := min(defaultSizeOf(name), limit/5)
+			if limit >= 1e9 {
+				want = min(defaultSizeOf(name), limit*11/20)
+			}
+
+			if got := c.fill(name, maxStreamBytes); got < want || got > defaultSizeOf(name) {
+				t.Errorf("order %v lets %s grow to %d MiB, want %d", order, name, got/mib, want/mib)
 			}
 		}
 	})
 }
 
-func TestLayoutHasTheSameSizesInAnyOrder(t *testing.T) {
-	forEachStorage(t, []int64{256 * mib, 2 << 30, 10 << 30}, func(t *testing.T, newStorage func() *modelStorage) {
-		orders := listOrders()
-		want := newStorage().newCluster(nil).create(t, orders[0]...).sizes
-		for _, order := range orders[1:] {
-			got := newStorage().newCluster(nil).create(t, order...).sizes
-			for l := range wire.Layout() {
-				if short := l.Stream.ShortName(); got[short] != want[short] {
-					t.Errorf("order %v gives %s %d bytes, want %d", order, short, got[short], want[short])
+// Release f97b8685 gave a store its default size whenever the server had that, and halved the size otherwise.
+func TestStoresGetWhatTheyGotWithoutAPlan(t *testing.T) {
+	for limit, want := range map[int64][]int64{
+		256e6: {73}, 512 * mib: {73, 73}, 1700e6: {1024, 73}, 2e9: {1024, 73, 73}, 4 << 30: {1024, 1024, 1024}, 8e9: {1024, 1024, 73},
+	} {
+		c := newModel(t, limit).create(joinCalls...)
+		for i, size := range want {
+			name := storeCalls[i][0]
+			if got := c.create(storeCalls[i]).fill(name, size*mib); got < size*mib {
+				t.Errorf("with %d MiB, %s grows to %d MiB, want %d", limit/mib, name, got/mib, size)
+			}
+		}
+	}
+}
+
+// Release f4d5127d divided the storage among all streams in advance.
+func TestStreamsGetWhatThePlanGaveThem(t *testing.T) {
+	for _, tt := range []struct{ limit, queue, feature, store int64 }{
+		{256, 14, 14, 7}, {512, 28, 28, 14}, {2048, 130, 130, 66}, {4096, 266, 266, 136}, {7168, 1024, 188, 96},
+		{10240, 1024, 529, 271}, {12288, 1024, 1024, 224}, {14336, 1024, 1024, 1024},
+	} {
+		for _, order := range listOrders() {
+			c := newModel(t, tt.limit*mib).create(order...)
+			wanted := map[string]int64{
+				"work": tt.queue, "keys": tt.queue, "jobs": tt.feature, "events": tt.feature, "state.a": tt.store, "state.c": tt.store,
+			}
+			for _, name := range slices.Concat(order...) {
+				if got := c.fill(name, wanted[name]*mib); got < wanted[name]*mib {
+					t.Errorf("with %d MiB and order %v, %s grows to %d MiB, want %d", tt.limit, order, name, got/mib, wanted[name])
 				}
 			}
 		}
+	}
+}
+
+func TestMoreStorageNeverGivesLess(t *testing.T) {
+	for _, order := range listOrders() {
+		var before *modelCluster
+		for limit := int64(256e6); limit < 50e9; limit += limit / 50 {
+			c := newModel(t, limit).create(order...)
+			if before != nil && c.server.free < before.server.free-mib { // Divisions round.
+				t.Errorf("%d MiB leave %d MiB free, but less storage leaves %d", limit/mib, c.server.free/mib, before.server.free/mib)
+			}
+			for name, size := range c.sizes() {
+				if before != nil && size < before.sizes()[name]-mib {
+					t.Errorf("%d MiB give %s %d MiB, but less storage gives %d", limit/mib, name, size/mib, before.sizes()[name]/mib)
+				}
+			}
+			before = c
+		}
+	}
+}
+
+func TestGrowthLeavesEnoughForMissingStreamsAndANeighbor(t *testing.T) {
+	forEachLimitAndOrder(t, func(t *testing.T, limit int64, order []call) {
+		c := newModel(t, limit)
+		for _, names := range order {
+			c.create(names).fill(names[0], maxStreamBytes)
+		}
+		c.server.newCluster(t).create(joinCalls...)
 	})
 }
 
 func TestThreeClustersFit(t *testing.T) {
-	natstest.Heavy(t)
-	forEachStorage(t, []int64{2 << 30, 10 << 30}, func(t *testing.T, newStorage func() *modelStorage) {
+	for _, limit := range []int64{2 << 30, 10 << 30} {
 		for _, order := range listOrders() {
-			// Each cluster takes this many steps before it is the turn of the next one.
-			for _, turn := range []int{1, 2, 5, len(order)} {
-				storage := newStorage()
-				clusters := []*modelCluster{storage.newCluster(nil), storage.newCluster(nil), storage.newCluster(nil)}
-				for steps := range slices.Chunk(order, turn) {
-					for _, c := range clusters {
-						c.create(t, steps...)
-					}
-				}
+			for _, isFixed := range []bool{false, true} {
+				server := &modelServer{limit}
+				for range 3 {
+					c := server.newCluster(t)
+					c.isFixed = isFixed
+					c.create(order...)
 
-				for _, c := range clusters {
-					if least := storage.limit / 1500; c.smallest() < least {
-						t.Errorf("order %v in turns of %d gives %s %v, want at least %d bytes each", order, turn, c.Cluster, c.sizes, least)
+					if least := slices.Min(slices.Collect(maps.Values(c.sizes()))); least < limit/1500 && !isFixed {
+						t.Errorf("order %v gives %v, want at least %d bytes each", order, c.sizes(), limit/1500)
 					}
 				}
+			}
+		}
+	}
+}
+
+func TestStreamsThatCannotGrowGetFairShares(t *testing.T) {
+	forEachLimitAndOrder(t, func(t *testing.T, limit int64, order []call) {
+		c := newModel(t, limit)
+		c.isFixed = true
+		for name, size := range c.create(order...).sizes() {
+			if want := min(limit/50, defaultSizeOf(name)); size < want {
+				t.Errorf("order %v gives %s %d MiB, want %d", order, name, size/mib, want/mib)
 			}
 		}
 	})
 }
 
-func TestThreeClustersFitWithoutKnowingOfEachOther(t *testing.T) {
-	forEachStorage(t, []int64{2 << 30, 10 << 30}, func(t *testing.T, newStorage func() *modelStorage) {
-		for _, order := range listOrders() {
-			storage := newStorage()
-			for range 3 {
-				c := storage.newCluster(nil)
-				c.cannotList = true
-				c.create(t, order...)
-			}
-		}
-	})
-}
-
-// A stream of a limited account gets at least an equal share of the free storage, with four shares to spare.
-func TestLoneClusterGetsAnEqualShareOfItsAccount(t *testing.T) {
-	natstest.Heavy(t)
-	for _, limit := range listLimits() {
-		for _, order := range listOrders()[:3] {
-			storage := &modelStorage{limit: limit, isAccount: true, free: limit}
-			got := storage.newCluster(nil).create(t, order...).sizes
-
-			free, missing := limit, int64(len(listLayoutSizes()))
-			for _, short := range slices.Concat(order...) {
-				if named, _ := wire.Cluster("c").LookupStream(short); named.Store == "" {
-					missing--
-				}
-				want := min(free/(missing+1+spareShares), defaultBytes)
-				if size := defaultSize(short); size > 0 {
-					want = min(want, size)
-				}
-				free -= want
-
-				if got[short] < want-1 { // The remainder of a division can go to another stream.
-					t.Errorf("limit %d and order %v give %s %d bytes, want %d", limit, order, short, got[short], want)
-				}
+func TestAmpleStorageGivesDefaultSizes(t *testing.T) {
+	for _, order := range listOrders() {
+		for name, config := range newModel(t, 20<<30).create(order...).streams {
+			if config.MaxBytes != defaultSizeOf(name) || len(config.Metadata) > 0 {
+				t.Errorf("%s has %d MiB and the metadata %v, want the default and none", name, config.MaxBytes/mib, config.Metadata)
 			}
 		}
 	}
 }
 
-func TestLoneClusterKeepsTheDefaultSizesThatFitItsServer(t *testing.T) {
-	for _, tt := range []struct {
-		limit             int64
-		work, jobs, store int64 // at least, in MiB
-	}{
-		{256 * mib, 14, 14, 7},
-		{2 << 30, 130, 130, 66},
-		{4 << 30, 266, 266, 136},
-		{7 << 30, 1024, 188, 96},
-		{10 << 30, 1024, 529, 271},
-		{11 << 30, 1024, 1024, 168},
-		{12 << 30, 1024, 1024, 224},
-		{13664 * mib, 1024, 1024, 1024},
-		{50e9, 1024, 1024, 1024},
-	} {
-		for _, order := range listOrders() {
-			storage := &modelStorage{limit: tt.limit, free: tt.limit}
-			got := storage.newCluster(nil).create(t, order...).sizes
-			for short, want := range map[string]int64{"work": tt.work, "jobs": tt.jobs, "state.c": tt.store} {
-				if got[short] < want*mib {
-					t.Errorf("limit %d and order %v give %s %d MiB, want %d", tt.limit, order, short, got[short]/mib, want)
-				}
-			}
-		}
-	}
-}
+func TestChosenSizeShrinksNoOther(t *testing.T) {
+	forEachLimitAndOrder(t, func(t *testing.T, limit int64, order []call) {
+		usual := newModel(t, limit).create(order...).sizes()
+		for _, name := range []string{"members", "work", "jobs", "state.a"} {
+			for _, size := range []int64{mib, min(limit/8, defaultBytes)} {
+				c := newModel(t, limit)
+				c.chosen = map[string]int64{name: size}
 
-func TestFirstStoresKeepTheDefaultSizeBesideAllFeatures(t *testing.T) {
-	for limit, want := range map[int64][]int64{12 << 30: {1024, 224, 224}, 13 << 30: {1024, 1024, 336}} {
-		for _, order := range listOrders()[:4] {
-			storage := &modelStorage{limit: limit, free: limit}
-			sizes := storage.newCluster(nil).create(t, order...).sizes
-
-			got := []int64{sizes["state.a"] / mib, sizes["state.b"] / mib, sizes["state.c"] / mib}
-			if !slices.Equal(got, want) {
-				t.Errorf("limit %d and order %v give the stores %v MiB, want %v", limit, order, got, want)
-			}
-		}
-	}
-}
-
-func TestChosenSizeChangesNoOther(t *testing.T) {
-	natstest.Heavy(t)
-	forEachStorage(t, []int64{512 * mib, 2 << 30, 10 << 30, 50e9}, func(t *testing.T, newStorage func() *modelStorage) {
-		for _, order := range listOrders()[:3] {
-			usual := newStorage().newCluster(nil).create(t, order...).sizes
-			for _, short := range []string{"members", "work", "jobs"} {
-				for _, size := range []int64{mib, usual[short] + usual["jobs"]} {
-					want := maps.Clone(usual)
-					want[short] = size
-
-					got := newStorage().newCluster(map[string]int64{short: size}).create(t, order...).sizes
-					if !maps.Equal(got, want) {
-						t.Errorf("order %v gives %v, want %v", order, got, want)
+				for other, got := range c.create(order...).sizes() {
+					if other != name && got < usual[other] || other == name && got != size {
+						t.Errorf("%d bytes for %s give %s %d, and it has %d otherwise", size, name, other, got, usual[other])
 					}
 				}
 			}
@@ -329,34 +281,21 @@ func TestChosenSizeChangesNoOther(t *testing.T) {
 	})
 }
 
-func TestOthersYieldToAChosenSizeThatExceedsThePlan(t *testing.T) {
-	forEachStorage(t, []int64{2 << 30}, func(t *testing.T, newStorage func() *modelStorage) {
-		for _, order := range listOrders() {
-			for _, short := range []string{"work", "dead", "jobs", "state.c"} {
-				c := newStorage().newCluster(map[string]int64{short: 1500 * mib}).create(t, order...)
-				if c.smallest() < 12*mib {
-					t.Errorf("order %v gives %v, want at least 12 MiB each", order, c.sizes)
-				}
-			}
+func TestOthersYieldToALargeChosenSize(t *testing.T) {
+	forEachLimitAndOrder(t, func(t *testing.T, limit int64, order []call) {
+		for _, name := range []string{"work", "dead", "jobs", "state.c"} {
+			c := newModel(t, limit)
+			c.chosen = map[string]int64{name: limit * 3 / 4}
+			c.create(order...)
 		}
 	})
 }
 
 func TestFurtherStoresFit(t *testing.T) {
-	forEachStorage(t, []int64{512 * mib, 10 << 30, 12 << 30, 16 << 30}, func(t *testing.T, newStorage func() *modelStorage) {
-		c := newStorage().newCluster(nil).create(t, listOrders()[0]...)
-		for i := range 12 {
-			c.create(t, step{fmt.Sprint("state.more", i)})
+	forEachLimitAndOrder(t, func(t *testing.T, limit int64, order []call) {
+		c := newModel(t, limit).create(order...)
+		for i := range 24 {
+			c.create(call{fmt.Sprint("state.more", i)})
 		}
 	})
-}
-
-func TestPlanFollowsARaisedLimit(t *testing.T) {
-	storage := &modelStorage{limit: 512 * mib, free: 512 * mib}
-	c := storage.newCluster(nil).create(t, listJoinSteps()...)
-	storage.free += 12 << 30
-
-	if got := c.create(t, step{"jobs"}).sizes["jobs"]; got != defaultBytes {
-		t.Errorf("jobs has %d bytes, want %d", got, defaultBytes)
-	}
 }

@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/replicas"
 	"github.com/catga/catga-go/internal/outcome"
 )
@@ -36,14 +38,76 @@ var ErrOverbooked = errors.New("the streams of a NATS server reserve all of its 
 func (c Change) checkServers(
 	ctx context.Context, js jetstream.JetStream, have *jetstream.StreamInfo, want jetstream.StreamConfig,
 ) error {
+	growth := want.MaxBytes - max(have.Config.MaxBytes, 0)
+	if c.spare > 0 {
+		return c.requireStorage(ctx, js, have, want, growth+c.spare)
+	}
 	if !isReplicated(have) || !access.Allows(ctx, js.Conn(), access.StorageProbe(c.Cluster)...) {
 		return nil
 	}
 
-	growth := want.MaxBytes - max(have.Config.MaxBytes, 0)
-	probe := describeProbe(c.Cluster.StorageProbe(), have, max(growth, 1))
-	err := natsio.Retry(ctx, js.Conn(), func(ctx context.Context) error { return placeProbe(ctx, js, probe) })
+	err := retryProbe(ctx, js, describeProbe(c.Cluster.StorageProbe(), have, max(growth, 1)))
 	return judgePlacement(err, replicas.OfStream(have), want, growth > 0)
+}
+
+// requireStorage is like checkServers, but asks for a number of free bytes, and fails if the probe of a replicated stream is
+// inconclusive.
+func (c Change) requireStorage(
+	ctx context.Context, js jetstream.JetStream, have *jetstream.StreamInfo, want jetstream.StreamConfig, free int64,
+) error {
+	if !isReplicated(have) {
+		return c.requireSingleStorage(ctx, js, want, free)
+	}
+	if subjects := access.StorageProbe(c.Cluster); !access.Allows(ctx, js.Conn(), subjects...) {
+		return fmt.Errorf("%w: allow this NATS user to publish to %s", natsio.ErrDenied, strings.Join(subjects, " and "))
+	}
+
+	err := retryProbe(ctx, js, describeProbe(c.Cluster.StorageProbe(), have, free))
+	switch {
+	case cannotReserve(err):
+		return explainNoSpace(err, want)
+	case err != nil && natsio.Code(err) != codeNoPeers:
+		return fmt.Errorf("check the storage of the servers: %w", err)
+	}
+	return judgePlacement(err, replicas.OfStream(have), want, true)
+}
+
+// requireSingleStorage is requireStorage for a stream without replicas. Its server applies a change or refuses it, so it is
+// enough if the storage is not known to be missing.
+func (c Change) requireSingleStorage(ctx context.Context, js jetstream.JetStream, want jetstream.StreamConfig, free int64) error {
+	if read.IsSingleServer(js.Conn()) && access.Allows(ctx, js.Conn(), access.StorageProbe(c.Cluster)...) {
+		probe := describeInvalidProbe(c.Cluster.StorageProbe(), want.Storage)
+		probe.MaxBytes = free
+		if err := placeProbe(ctx, js, probe); cannotReserve(err) {
+			return explainNoSpace(err, want)
+		}
+	}
+	if !access.Allows(ctx, js.Conn(), "$JS.API.INFO") {
+		return nil
+	}
+
+	account, err := js.AccountInfo(ctx)
+	if err != nil {
+		return err
+	}
+	if q := quotaOf(account, 1); q.isLimited && q.free < free {
+		return explainNoSpace(errors.New("the account is nearly full"), want)
+	}
+	return nil
+}
+
+// retryProbe is placeProbe with retries. A lack of storage looks like an outage, but is final.
+func retryProbe(ctx context.Context, js jetstream.JetStream, probe jetstream.StreamConfig) error {
+	var refusal error
+	err := natsio.Retry(ctx, js.Conn(), func(ctx context.Context) error {
+		err := placeProbe(ctx, js, probe)
+		if cannotReserve(err) {
+			refusal = err
+			return nil
+		}
+		return err
+	})
+	return cmp.Or(err, refusal)
 }
 
 func isReplicated(info *jetstream.StreamInfo) bool {
@@ -94,7 +158,9 @@ func judgePlacement(err error, group replicas.Group, want jetstream.StreamConfig
 	return nil
 }
 
+// errNoStorage means that a smaller size may fit.
+var errNoStorage = errors.New("shrink other streams, or raise the storage limit of the account or of each server")
+
 func explainNoSpace(err error, want jetstream.StreamConfig) error {
-	return fmt.Errorf("NATS does not have %d bytes for %s: shrink other streams, or raise the storage limit of "+
-		"the account or of each server (%w)", want.MaxBytes, want.Name, err)
+	return fmt.Errorf("NATS does not have %d bytes for %s: %w (%w)", want.MaxBytes, want.Name, errNoStorage, err)
 }

@@ -2,7 +2,6 @@ package provision
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -25,31 +24,6 @@ const (
 	LocksBytes      = 16 << 20
 	LaterBytes      = 256 << 20 // Half of it is headroom for the messages that become due.
 )
-
-// layoutSize is the default size of a stream of the layout, or 0 if Options.MaxBytes applies.
-type layoutSize struct {
-	stream wire.Stream
-	bytes  int64
-}
-
-// listLayoutSizes returns the streams of the layout, in the order in which a cluster creates the required ones.
-func listLayoutSizes() []layoutSize {
-	sizes := []layoutSize{
-		{wire.Members, MembersBytes},
-		{wire.Heartbeats, HeartbeatsBytes},
-		{wire.Locks, LocksBytes},
-		{wire.Work, 0},
-		{wire.Mail, 0},
-		{wire.Fanout, 0},
-		{wire.Later, LaterBytes},
-	}
-	for l := range wire.Layout() {
-		if !slices.ContainsFunc(sizes, func(s layoutSize) bool { return s.stream == l.Stream }) {
-			sizes = append(sizes, layoutSize{stream: l.Stream})
-		}
-	}
-	return sizes
-}
 
 const (
 	// All streams of the layout and three state stores fit, because those of the registry are small.
@@ -92,6 +66,8 @@ type quota struct {
 	isLimited bool
 	free      int64 // The sizes of new streams may add up to this, if isLimited is set.
 	copies    int   // See selectTier.
+
+	limitsStreams bool // The account may have no space for a probe later.
 }
 
 // quotaOf returns the quota for streams with that many replicas. a is nil if the limits are unknown.
@@ -102,6 +78,7 @@ func quotaOf(a *jetstream.AccountInfo, replicas int) quota {
 	}
 
 	tier, copies := selectTier(a, replicas)
+	q.limitsStreams = tier.Limits.MaxStreams > 0
 	perStream, all, used := tier.Limits.StoreMaxStreamBytes, tier.Limits.MaxStore, max(tier.Store, tier.ReservedStore)
 	if all == 0 { // File storage is disabled, as on an embedded server without Dir.
 		q.storage = jetstream.MemoryStorage

@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -75,7 +76,7 @@ func (b Bounds) RetentionOf(seq uint64, stored time.Time) Retention {
 	}
 	if config.Discard == jetstream.DiscardOld && state.Msgs > 0 && seq <= b.Last {
 		size := float64(state.Bytes) / float64(state.Msgs)
-		capacity := float64(config.MaxBytes)
+		capacity := float64(provision.ExpectedLimit(b.info))
 		if byCount := float64(config.MaxMsgs) * size; byCount > 0 && (capacity <= 0 || byCount < capacity) {
 			capacity = byCount
 		}

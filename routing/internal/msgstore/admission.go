@@ -2,6 +2,8 @@ package msgstore
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/nats-io/nats.go"
@@ -45,10 +47,20 @@ func (s *Store) Admit(ctx context.Context, m *nats.Msg) (done func(), err error)
 	if a == nil {
 		return func() {}, nil
 	}
-	if done, err = a.Admit(ctx, m, priorityOf(m)); err != nil {
+
+	done, err = a.Admit(ctx, m, priorityOf(m))
+	if errors.Is(err, outcome.ErrFull) {
+		err = fmt.Errorf("%w: %s", outcome.ErrFull, describeFull(s.names.StreamOf(m.Subject)))
+	}
+	if err != nil {
 		return nil, outcome.NotDelivered(err)
 	}
 	return done, nil
+}
+
+// describeFull names a full stream, and the command that enlarges it.
+func describeFull(stream string) string {
+	return stream + ": wait until it drains, or raise its limit with `catga streams set " + stream + "`"
 }
 
 // priorityOf returns StartedWork for a message whose handler has run before.

@@ -1,0 +1,262 @@
+package cases_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/natstest/testbed"
+	"github.com/catga/catga-go/jobs"
+	"github.com/catga/catga-go/state"
+)
+
+const (
+	crampedStorage = 400 << 20 // Streams start with 8 MiB.
+	bulkBytes      = 100_000
+	bulkCount      = 300 // Together, they need several steps.
+)
+
+type (
+	bulk     struct{ Text string }
+	bulkJob  bulk
+	rejected bulk
+)
+
+func (bulk) Kind() string     { return "bulk" }
+func (bulkJob) Kind() string  { return "bulk.job" }
+func (rejected) Kind() string { return "bulk.rejected" }
+
+func newBulk() bulk { return bulk{strings.Repeat("x", bulkBytes)} }
+
+// crampedServer is a server with too little storage for the default sizes.
+type crampedServer struct {
+	*testbed.Server
+	t        *testing.T
+	js       jetstream.JetStream
+	requests atomic.Int64 // those that read, probe or change a stream
+}
+
+func inCrampedServer(t *testing.T, test func(t *testing.T, s *crampedServer)) {
+	natstest.Heavy(t)
+	natstest.Bubble(t, func(t *testing.T) {
+		server, err := testbed.Start(t.Context(), testbed.Config{})
+		check(t, err)
+		t.Cleanup(server.Close)
+
+		s := &crampedServer{Server: server, t: t}
+		s.js, err = jetstream.New(server.Conn())
+		check(t, err)
+		taken := jetstream.StreamConfig{Name: "TAKEN", Storage: jetstream.MemoryStorage, MaxBytes: 4<<30 - crampedStorage}
+		check(t, errorOf(s.js.CreateStream(t.Context(), taken)))
+		test(t, s)
+	})
+}
+
+// join starts a node whose handlers keep their messages stored.
+func (s *crampedServer) join(link *testbed.Link, cfg cluster.Config) *cluster.Node {
+	cfg.Cluster = "shop"
+	n, err := cluster.New(natstest.Dial(s.t, "", nats.InProcessServer(link)), cfg)
+	check(s.t, err)
+	s.t.Cleanup(func() { _ = n.Close() })
+
+	cluster.Handle(n, accept[bulk])
+	cluster.Handle(n, func(context.Context, *cluster.Msg[rejected]) error { return cluster.Permanent(errors.New("no")) })
+	jobs.Handle(n, func(_ context.Context, m *cluster.Msg[bulkJob]) (string, error) { return newBulk().Text, nil })
+	check(s.t, n.Join(s.t.Context()))
+	check(s.t, n.PauseKind(s.t.Context(), bulk{}.Kind()))
+	return n
+}
+
+func (s *crampedServer) describe(n *cluster.Node, stream string) cluster.Stream {
+	described, err := n.Streams().Get(s.t.Context(), stream)
+	check(s.t, err)
+	return described
+}
+
+func storeBulk(ctx context.Context, n *cluster.Node, i int) error {
+	documents, err := state.Open[bulk](ctx, n, "documents")
+	if err != nil {
+		return err
+	}
+
+	_, err = documents.Update(ctx, fmt.Sprint(i), func(b *bulk) error {
+		*b = newBulk()
+		return nil
+	})
+	return err
+}
+
+func TestStreamsGrowAsTheyFill(t *testing.T) {
+	sendTo := func(to cluster.Target, opts ...cluster.SendOption) func(context.Context, *cluster.Node, int) error {
+		return func(ctx context.Context, n *cluster.Node, _ int) error { return n.Send(ctx, to, newBulk(), opts...) }
+	}
+	writers := map[string]func(context.Context, *cluster.Node, int) error{
+		"work":            sendTo(cluster.Any()),
+		"keys":            sendTo(cluster.Key("k")),
+		"later":           sendTo(cluster.Any(), cluster.After(time.Hour)),
+		"topics":          sendTo(cluster.Topic("news")),
+		"state.documents": storeBulk,
+		"events":          func(ctx context.Context, n *cluster.Node, _ int) error { return n.Publish(ctx, newBulk()) },
+		"dead": func(ctx context.Context, n *cluster.Node, _ int) error {
+			return n.Send(ctx, cluster.Any(), rejected(newBulk()))
+		},
+		"jobs": func(ctx context.Context, n *cluster.Node, i int) error {
+			id := fmt.Sprint("job-", i)
+			return errors.Join(jobs.Start(ctx, n, id, cluster.Any(), bulkJob{}), errorOf(jobs.Result[string](ctx, n, id)))
+		},
+	}
+
+	for stream, write := range writers {
+		t.Run(stream, func(t *testing.T) {
+			inCrampedServer(t, func(t *testing.T, s *crampedServer) {
+				const nodes = 3
+				var all sync.WaitGroup
+				var n *cluster.Node
+				for first := range nodes {
+					writer := s.join(s.NewLink(fmt.Sprint(first)), cluster.Config{})
+					n = writer
+					all.Go(func() {
+						for i := first; i < bulkCount; i += nodes {
+							if err := write(t.Context(), writer, i); err != nil {
+								t.Errorf("write %d has failed: %v", i, err)
+								return
+							}
+						}
+					})
+				}
+				all.Wait()
+				time.Sleep(time.Minute) // Dead letters take a moment.
+
+				got := s.describe(n, stream)
+				if got.Bytes < bulkCount*bulkBytes || got.Limits.MaxBytes > 128<<20 {
+					t.Errorf("the stream holds %d of %d bytes, want all %d within the default size",
+						got.Bytes, got.Limits.MaxBytes, bulkCount*bulkBytes)
+				}
+			})
+		})
+	}
+}
+
+func TestOneBatchCanExceedTheFirstSize(t *testing.T) {
+	inCrampedServer(t, func(t *testing.T, s *crampedServer) {
+		n := s.join(s.NewLink("a"), cluster.Config{})
+		var batch []cluster.Message
+		for range bulkCount {
+			batch = append(batch, newBulk())
+		}
+
+		for stream, to := range map[string]cluster.Target{"work": cluster.Any(), "events": cluster.Subscribers()} {
+			check(t, n.SendBatch(t.Context(), to, batch))
+			if got := s.describe(n, stream).Messages; got != bulkCount {
+				t.Errorf("%s holds %d messages, want %d", stream, got, bulkCount)
+			}
+		}
+	})
+}
+
+// fillStore writes until the store refuses a value, and returns that error.
+func fillStore(t *testing.T, n *cluster.Node) error {
+	for i := range 2 * crampedStorage / bulkBytes {
+		if err := storeBulk(t.Context(), n, i); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func TestSomeStreamsKeepTheirSize(t *testing.T) {
+	const size = 8 << 20
+	for name, prepare := range map[string]func(*crampedServer, *cluster.Node) *cluster.Node{
+		"an operator has chosen the same size": func(s *crampedServer, n *cluster.Node) *cluster.Node {
+			check(s.t, errorOf(n.Streams().Update(s.t.Context(), "state.documents", cluster.StreamLimits{MaxBytes: size})))
+			return n
+		},
+		"the node has NoProvision": func(s *crampedServer, _ *cluster.Node) *cluster.Node {
+			return s.join(s.NewLink("b"), cluster.Config{NoProvision: true})
+		},
+		"an earlier release has created it": func(s *crampedServer, n *cluster.Node) *cluster.Node {
+			stream, err := s.js.Stream(s.t.Context(), "KV_catga-state_shop_documents")
+			check(s.t, err)
+			config := stream.CachedInfo().Config
+			config.Metadata = nil
+			check(s.t, errorOf(s.js.UpdateStream(s.t.Context(), config)))
+			return n
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCrampedServer(t, func(t *testing.T, s *crampedServer) {
+				n := s.join(s.NewLink("a"), cluster.Config{})
+				check(t, storeBulk(t.Context(), n, 0))
+
+				err := fillStore(t, prepare(s, n))
+				if !errors.Is(err, cluster.ErrFull) || !strings.Contains(err.Error(), "catga streams set") {
+					t.Errorf("got the error %v, want ErrFull with the command", err)
+				}
+				if got := s.describe(n, "state.documents").Limits.MaxBytes; got != size {
+					t.Errorf("the store has %d bytes, want %d", got, size)
+				}
+			})
+		})
+	}
+}
+
+func TestGrowthSurvivesAKillDuringTheChange(t *testing.T) {
+	for name, effect := range map[string]testbed.Effect{"before": testbed.CutBefore, "after": testbed.CutAfter} {
+		t.Run(name, func(t *testing.T) {
+			inCrampedServer(t, func(t *testing.T, s *crampedServer) {
+				link := s.NewLink("victim")
+				victim := s.join(link, cluster.Config{})
+				survivor := s.join(s.NewLink("survivor"), cluster.Config{})
+				s.SetTrap(testbed.Trap{
+					Link: link, Effect: effect, OnStrike: func(*testbed.Link, testbed.Publish) { link.Kill() },
+					Match: func(p testbed.Publish) bool { return strings.HasPrefix(p.Subject, "$JS.API.STREAM.UPDATE.") },
+				})
+
+				stored := 0
+				for storeBulk(t.Context(), victim, stored) == nil && stored < bulkCount {
+					stored++
+				}
+				if link.IsUp() {
+					t.Fatal("the victim has not changed the stream")
+				}
+
+				for ; stored < bulkCount; stored++ {
+					check(t, storeBulk(t.Context(), survivor, stored))
+				}
+				if got := s.describe(survivor, "state.documents").Messages; got != bulkCount {
+					t.Errorf("the store has %d values, want %d", got, bulkCount)
+				}
+			})
+		})
+	}
+}
+
+func TestGrowthNeedsNoRequestFarFromTheLimit(t *testing.T) {
+	inCrampedServer(t, func(t *testing.T, s *crampedServer) {
+		n := s.join(s.NewLink("a"), cluster.Config{})
+		check(t, n.Publish(t.Context(), bulk{}))
+		for _, subject := range []string{"$JS.API.STREAM.*.catga_shop_EVENTS", "$JS.API.STREAM.CREATE.*", "$JS.API.STREAM.UPDATE.*"} {
+			check(t, errorOf(s.Conn().Subscribe(subject, func(*nats.Msg) { s.requests.Add(1) })))
+		}
+		check(t, s.Conn().Flush())
+
+		for range 2000 {
+			check(t, n.Publish(t.Context(), bulk{}))
+		}
+		time.Sleep(2 * time.Minute) // The cluster is idle.
+
+		if got := s.requests.Load(); got > 0 {
+			t.Errorf("the node has made %d requests about the stream, want none", got)
+		}
+	})
+}

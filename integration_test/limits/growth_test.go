@@ -1,0 +1,96 @@
+//go:build long
+
+package limits_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/state"
+)
+
+const documentBytes = 500_000
+
+// openDocuments joins a node with default settings, and opens its store.
+func (l *lab) openDocuments() (*cluster.Node, *state.Store[string]) {
+	n := must(cluster.New(natstest.Dial(l, l.url), cluster.Config{Cluster: "shop"}))
+	l.Cleanup(func() { _ = n.Close() })
+	l.must(n.Join(l.ctx()))
+	return n, must(state.Open[string](l.ctx(), n, "documents"))
+}
+
+func (l *lab) storeDocument(documents *state.Store[string], key string) error {
+	_, err := documents.Update(l.ctx(), key, func(text *string) error {
+		*text = strings.Repeat("x", documentBytes)
+		return nil
+	})
+	return err
+}
+
+func TestNodesGrowStreamsTogether(t *testing.T) {
+	const nodes, writes = 4, 30
+	for name, config := range map[string]string{
+		"server":  "jetstream { max_file_store: 512MB }",
+		"account": "accounts { SHOP { jetstream { max_file: 1500MB }, users: [{user: shop}] } }\nno_auth_user: shop",
+	} {
+		t.Run(name, func(t *testing.T) {
+			onOneAndThree(t, config, func(l *lab) {
+				var all sync.WaitGroup
+				var last *cluster.Node
+				for i := range nodes {
+					n, documents := l.openDocuments()
+					last = n
+					all.Go(func() {
+						for k := range writes {
+							event := filler{strings.Repeat("x", documentBytes)}
+							if err := errors.Join(l.storeDocument(documents, fmt.Sprint(i, ".", k)), n.Publish(l.ctx(), event)); err != nil {
+								l.Error(err)
+							}
+						}
+					})
+				}
+				all.Wait()
+
+				for _, stream := range []string{"events", "state.documents"} {
+					if got := must(last.Streams().Get(l.ctx(), stream)); got.Messages != nodes*writes {
+						l.Errorf("%s has %d messages in %d bytes, want %d", stream, got.Messages, got.Limits.MaxBytes, nodes*writes)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestGrowthStopsAtTheSmallestServer(t *testing.T) {
+	t.Parallel()
+	l := startUnevenLab(t)
+	l.url = loginURL(l.servers[0], "operator")
+	n, documents := l.openDocuments()
+	first := readSizes(l.ctx(), n)["state.documents"]
+
+	var err error
+	for i := 0; err == nil; i++ {
+		err = l.storeDocument(documents, fmt.Sprint(i))
+	}
+	if !errors.Is(err, cluster.ErrFull) {
+		t.Fatalf("got the error %v, want ErrFull", err)
+	}
+
+	if size := l.awaitCommonSize("KV_catga-state_shop_documents"); size < 2*first {
+		t.Errorf("the store has grown from %d to %d bytes, want more than twice as much", first, size)
+	}
+	if strings.Contains(l.small.Log(), "Stream update failed") {
+		t.Error("the small server has refused a size")
+	}
+
+	// The features that are still missing, and a neighbor, find space.
+	for _, name := range []string{"shop", "neighbor"} {
+		other := must(cluster.New(natstest.Dial(t, l.url), cluster.Config{Cluster: name}))
+		l.must(errors.Join(other.Join(l.ctx()), other.Publish(l.ctx(), filler{}), other.Close()))
+	}
+}

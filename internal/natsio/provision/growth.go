@@ -1,0 +1,291 @@
+package provision
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/flight"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// A stream that has started below its default size is enlarged by its writers, so an idle cluster makes no request for that.
+
+const (
+	// stepInterval is how long a node must have seen a size before it changes it. By then, the other nodes have given up
+	// their attempts at the previous step, which would shrink the stream if they were applied after the next one.
+	stepInterval = natsio.RequestTimeout
+
+	// A stream that cannot grow is tried again with exponential backoff.
+	firstGrowthBackoff, maxGrowthBackoff = time.Second, time.Minute
+
+	// capacityWait is short because a write is waiting. The target of a stream already fits the servers that it began on.
+	capacityWait = 50 * time.Millisecond
+
+	// storedOverhead is about what a batch and the server add to a message.
+	storedOverhead = 100
+)
+
+// growingStreams holds a *growingStream for each stream that the nodes of a connection may enlarge, by name.
+type growingStreams struct {
+	sync.Map
+	isUsed atomic.Bool
+}
+
+// growingStream is one connection's view of a stream that may grow.
+type growingStream struct {
+	cluster wire.Cluster
+	name    string
+	log     *slog.Logger
+
+	permit flight.Limiter[struct{}] // One writer at a time reads and enlarges the stream.
+
+	mu      sync.Mutex
+	gauge   gauge
+	size    int64
+	seenAt  time.Time // when size was first seen
+	backoff time.Duration
+	retryAt time.Time
+}
+
+// watchGrowth lets the writes of the connection enlarge a stream, if its size is automatic.
+func (a *provisioner) watchGrowth(info *jetstream.StreamInfo) {
+	if a.NoProvision || !MayGrow(info.Config) {
+		return
+	}
+
+	all := natsio.StateOf[growingStreams](a.nc)
+	name := info.Config.Name
+	s, _ := all.LoadOrStore(name, &growingStream{cluster: a.Cluster, name: name, log: a.Log})
+	s.(*growingStream).observe(a.nc, info, 0)
+	all.isUsed.Store(true)
+}
+
+func findGrowingStream(nc *nats.Conn, name func() string) *growingStream {
+	all := natsio.StateOf[growingStreams](nc)
+	if !all.isUsed.Load() {
+		return nil
+	}
+
+	s, _ := all.Load(name())
+	found, _ := s.(*growingStream)
+	return found
+}
+
+// A Write is a write in flight, for which [BeginWrite] has made space.
+type Write struct {
+	stream *growingStream // nil if it does not grow
+	bytes  int64
+}
+
+// BeginWrite enlarges the stream of some messages if they would nearly fill it. It returns early if ctx is done. The caller
+// must call [Write.End].
+func BeginWrite(ctx context.Context, nc *nats.Conn, ms ...*nats.Msg) Write {
+	s := findGrowingStream(nc, func() string { return wire.StreamOfSubject(ms[0].Subject) })
+	if s == nil {
+		return Write{}
+	}
+
+	w := Write{stream: s, bytes: estimateSize(ms)}
+	s.mu.Lock()
+	s.gauge.begin(w.bytes, len(ms))
+	s.mu.Unlock()
+
+	if s.needsReading() {
+		_, _ = s.check(ctx, nc, 0, s.needsReading) // The write reports the same failure, or a full stream.
+	}
+	return w
+}
+
+// End takes the outcome of a write: the sequence of its last message, or 0 and an error.
+func (w Write) End(seq uint64, err error) {
+	if w.stream == nil {
+		return
+	}
+
+	w.stream.mu.Lock()
+	defer w.stream.mu.Unlock()
+	w.stream.gauge.end(w.bytes, seq)
+	if natsio.FullnessOf(err) == natsio.StreamFull { // Writers that cannot enlarge the stream have filled it.
+		w.stream.gauge.allowance = 0
+	}
+}
+
+func estimateSize(ms []*nats.Msg) int64 {
+	size := 0
+	for _, m := range ms {
+		size += len(m.Subject) + len(m.Data) + storedOverhead
+		for name, values := range m.Header {
+			for _, value := range values {
+				size += len(name) + len(value)
+			}
+		}
+	}
+	return int64(size)
+}
+
+// MakeSpace is for callers that refuse writes or remove messages before a stream is full. It takes their reading of the
+// stream, and enlarges it if incoming bytes would nearly fill it. It returns the latest reading, and fails only if ctx
+// is done.
+func MakeSpace(ctx context.Context, nc *nats.Conn, info *jetstream.StreamInfo, incoming int64) (*jetstream.StreamInfo, error) {
+	s := findGrowingStream(nc, func() string { return info.Config.Name })
+	if s == nil || !s.observe(nc, info, incoming).isDue {
+		return info, nil
+	}
+
+	latest, err := s.check(ctx, nc, incoming, func() bool { return true })
+	if err != nil && ctx.Err() != nil {
+		return nil, outcome.Ended(ctx)
+	}
+	return cmp.Or(latest, info), nil
+}
+
+func (s *growingStream) needsReading() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.gauge.needsReading() && !time.Now().Before(s.retryAt)
+}
+
+// pressure is the conclusion from a reading.
+type pressure struct {
+	used            int64 // including the writes that have not arrived
+	isDue, isUrgent bool
+	wait            time.Duration // until the next step is allowed
+}
+
+// observe takes a reading of the stream.
+func (s *growingStream) observe(nc *nats.Conn, info *jetstream.StreamInfo, incoming int64) pressure {
+	if !MayGrow(info.Config) {
+		natsio.StateOf[growingStreams](nc).CompareAndDelete(s.name, s)
+		return pressure{}
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	if info.Config.MaxBytes != s.size {
+		s.size = info.Config.MaxBytes
+		s.seenAt = now
+		s.backoff = 0
+		s.retryAt = now
+	}
+
+	used := int64(info.State.Bytes) + max(incoming, s.gauge.inFlight)
+	s.gauge.record(info, used)
+	return pressure{
+		used:     used,
+		isDue:    used > level(info.Config, dueParts) && !now.Before(s.retryAt),
+		isUrgent: used > level(info.Config, urgentParts),
+		wait:     s.seenAt.Add(stepInterval).Sub(now),
+	}
+}
+
+// check reads the stream and enlarges it as needed, unless another writer has made that needless meanwhile. It returns the
+// latest reading, which may be nil.
+func (s *growingStream) check(ctx context.Context, nc *nats.Conn, incoming int64, isNeeded func() bool) (*jetstream.StreamInfo, error) {
+	release, err := s.permit.Acquire(ctx, struct{}{})
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+
+	js, err := jetstream.New(nc)
+	if err != nil || !isNeeded() {
+		return nil, err
+	}
+
+	for {
+		request, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+		info, err := read.PeekInfo(request, js, s.name)
+		cancel()
+		if err != nil {
+			return nil, err
+		}
+
+		p := s.observe(nc, info, incoming)
+		switch {
+		case !p.isDue, p.wait > 0 && !p.isUrgent:
+			return info, nil
+		case p.wait > 0:
+			natsio.Sleep(ctx, p.wait)
+			continue
+		}
+
+		err = s.enlarge(ctx, js, info, p.used)
+		isInterrupted := p.isUrgent && ctx.Err() != nil // The next writer must try, or it would be refused.
+		if err != nil && !isInterrupted {
+			s.postpone(ctx, err)
+		}
+		if err != nil {
+			return info, err
+		}
+	}
+}
+
+// postpone delays the next attempt after a failure.
+func (s *growingStream) postpone(ctx context.Context, err error) {
+	s.mu.Lock()
+	isFirst := s.backoff == 0
+	s.backoff = min(max(2*s.backoff, firstGrowthBackoff), maxGrowthBackoff)
+	s.retryAt = time.Now().Add(s.backoff)
+	size := s.size
+	s.mu.Unlock()
+
+	if isFirst && ctx.Err() == nil {
+		s.log.Warn("a stream is nearly full and cannot grow: give NATS more storage, or set its size with `catga streams set`",
+			"stream", s.name, "bytes", size, "err", err)
+	}
+}
+
+var errServersTooSmall = errors.New("the memory or disk of the smallest server allows no more")
+
+// enlarge takes the largest step that the storage allows. It also returns nil if somebody else has changed the size.
+func (s *growingStream) enlarge(ctx context.Context, js jetstream.JetStream, info *jetstream.StreamInfo, used int64) error {
+	if subject := "$JS.API.STREAM.UPDATE." + s.name; !access.Allows(ctx, js.Conn(), subject) {
+		return fmt.Errorf("%w: allow this NATS user to publish to %s", natsio.ErrDenied, subject)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	defer cancel()
+	brief, cancelBrief := context.WithTimeout(ctx, capacityWait)
+	defer cancelBrief()
+
+	named, _ := s.cluster.LookupStream(s.name)
+	target := growthTarget(info.Config)
+	allowed := fitServers(target, named, read.Capacity(brief, js.Conn()))
+
+	err := errServersTooSmall
+	for _, next := range listSteps(info.Config, used, allowed) {
+		isOurs := false
+		grow := func(have *jetstream.StreamInfo, want *jetstream.StreamConfig) error {
+			isOurs = have.Config.MaxBytes == info.Config.MaxBytes && growthTarget(have.Config) == target
+			if !isOurs {
+				return ErrUnchanged
+			}
+
+			setAutomaticSize(want, next.size, target)
+			return nil
+		}
+
+		_, err = Change{Cluster: s.cluster, Edit: grow, spare: next.spare}.Apply(ctx, js, info)
+		if err == nil && isOurs {
+			s.log.Info("enlarged a stream that was filling up", "stream", s.name, "from", info.Config.MaxBytes, "to", next.size)
+		}
+		if !errors.Is(err, errNoStorage) {
+			break
+		}
+	}
+	return err
+}
