@@ -9,8 +9,8 @@
 // [Handler] serves the dashboard, its API and its event stream under any path. The node may be a member or an observer.
 // The dashboard has no authentication of its own: by default it is read-only and hides everything that can contain
 // customer data. Set [Config.Authorize] to restrict access or to allow more. The actions that manage jobs, queued
-// messages, consumer groups and streams, or retire nodes, must also be listed in [Config.Enable]. [Inspect] gives
-// programs the state of the cluster without HTTP.
+// messages, consumer groups and streams, retire nodes or show the values of state stores must also be listed in
+// [Config.Enable]. [Inspect] gives programs the state of the cluster without HTTP.
 //
 // An unwatched dashboard puts no load on the cluster. The first viewer starts a single polling loop in this process,
 // which all viewers share and which stops ten seconds after the last one has disconnected.

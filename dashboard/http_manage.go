@@ -68,7 +68,7 @@ func (h *handler) addManagementRoutes(add func(pattern string, need Action, f ro
 	handle("GET presence", Read, h.serveDirectories)
 	handle("GET presence/{name}", Read, h.serveDirectory)
 	handle("GET stores", Read, h.serveStores)
-	handle("GET stores/{name}", Bodies, h.searchStore)
+	handle("GET stores/{name}", StateValues, h.searchStore)
 	handle("GET streams", Read, h.serveStreams)
 	handle("POST streams/{name}", Configure, h.updateStream)
 	handle("POST nodes/{id}/retire", Retire, h.retireNode)

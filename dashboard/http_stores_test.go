@@ -54,6 +54,9 @@ func TestStoresAreListedWithoutExpiredValues(t *testing.T) {
 		viewer := client{t, Handler(host, Config{})}
 		viewer.want(http.StatusOK, "GET stores", `"name":"notes"`)
 		viewer.want(http.StatusForbidden, "GET stores/notes")
+
+		support := client{t, Handler(host, Config{Authorize: allowAll})}
+		support.want(http.StatusForbidden, "GET stores/notes", "dashboard.StateValues", "Config.Enable")
 	})
 }
 
@@ -65,7 +68,7 @@ func TestStoreIsSearchedInSlices(t *testing.T) {
 		}
 
 		// Each request has time for one read.
-		operator := client{t, newHandler(Inspect(host), Config{Authorize: func(*http.Request, Action) error { return nil }}, 0)}
+		operator := client{t, newHandler(Inspect(host), Config{Authorize: allowAll, Enable: []Action{StateValues}}, 0)}
 		operator.want(http.StatusOK, "GET stores/notes?limit=1&prefix=q", `"entries":[],"next":"`)
 
 		for prefix, want := range map[string][]string{

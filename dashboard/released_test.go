@@ -42,6 +42,7 @@ func serveReleasedRoutes(t *testing.T, source dashboard.Source, node *cluster.No
 	t.Helper()
 	allowAll := func(*http.Request, dashboard.Action) error { return nil }
 	optIn := []dashboard.Action{dashboard.Run, dashboard.Signal, dashboard.Discard, dashboard.Seek, dashboard.Configure, dashboard.Retire}
+	optIn = append(optIn, dashboard.StateValues) // Release f4d5127d showed state under Bodies, which was a mistake.
 	mux := http.NewServeMux()
 	mux.Handle("/", dashboard.Serve(source, dashboard.Config{Authorize: allowAll, Enable: optIn}))
 	mux.Handle("/readonly/", http.StripPrefix("/readonly", dashboard.Handler(node, dashboard.Config{})))

@@ -11,8 +11,8 @@ func newUI(t *target) *cobra.Command {
 	c := &cobra.Command{
 		Use: "ui", Short: "Serve the dashboard locally and open it in the browser", Args: cobra.NoArgs,
 		Long: `Serves the dashboard from this machine, without authentication. Anyone who can reach the address can read
-message bodies, manage jobs, queued messages, dead letters and consumer groups, pause kinds, change streams, and
-retire nodes.`,
+message bodies and state values, manage jobs, queued messages, dead letters and consumer groups, pause kinds, change
+streams, and retire nodes.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := rejectEmptyFlags(c.Flags(), "addr"); err != nil { // an empty address means all interfaces
 				return err

@@ -70,7 +70,7 @@ test("state stores", async t => {
     await shows("nothing", "main [role=alert]");
   });
 
-  await t.test("without Bodies, only the sizes are shown", async () => {
+  await t.test("without StateValues, only the sizes are shown", async () => {
     const viewer = await open((await node("viewer-1", server, "127.0.0.1:0", "read")).url + "#/stores", { width: 1024 });
     await controls(viewer).click("sessions");
     await controls(viewer).shows("Keys and values are hidden");

@@ -34,8 +34,8 @@ function storeRow(s) {
 function storePage(doc, name) {
   return html`<div class="stores">
     <header class="bar page wrap"><h1><a href=${to("stores")}>State</a>${icon("next")}${name}</h1></header>
-    ${doc.may.includes("bodies") ? keySearch(name)
-      : html`<p class="none">Keys and values are hidden. Viewing and searching them needs the action Bodies.</p>`}</div>`;
+    ${doc.may.includes("state") ? keySearch(name)
+      : html`<p class="none">Keys and values are hidden. Viewing and searching them needs the action StateValues in Config.Enable.</p>`}</div>`;
 }
 
 function keySearch(name) {

@@ -168,6 +168,7 @@ func runNode(ctx context.Context, name, url, addr, mode string) error {
 		Authorize: func(*http.Request, dashboard.Action) error { return nil },
 		Enable: []dashboard.Action{
 			dashboard.Run, dashboard.Signal, dashboard.Discard, dashboard.Seek, dashboard.Configure, dashboard.Retire,
+			dashboard.StateValues,
 		},
 	}
 	if mode == "read" {
