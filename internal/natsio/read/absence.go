@@ -27,8 +27,8 @@ const anySubject = "*.>"
 type proofKey struct{}
 
 // ProveAbsence returns a context whose reads by subject fail with [ErrUnreadable] instead of taking an error of the
-// server's store for an absence. A miss then takes one more round trip. Reads of one sequence and searches by time have
-// no such proof.
+// server's store for an absence. A miss then takes one more round trip, unless a [GroupRead] answers it.
+// Reads of one sequence and searches by time have no such proof.
 func ProveAbsence(ctx context.Context) context.Context {
 	return context.WithValue(ctx, proofKey{}, true)
 }

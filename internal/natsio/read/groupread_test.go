@@ -53,7 +53,7 @@ func TestGroupRead(t *testing.T) {
 							m, _, err = Get(t.Context(), nc, "S", Query{LastBySubj: subject})
 							return m, err
 						})
-						if err != nil || m.Seq != seq || grouped != (allowDirect && seq != 0) {
+						if err != nil || m.Seq != seq || grouped != allowDirect {
 							t.Errorf("%s: got the sequence %d, %v, want %d; in a group: %t", subject, m.Seq, err, seq, grouped)
 						}
 					})
