@@ -177,8 +177,14 @@ func TestStoresGetWhatTheyGotWithoutAPlan(t *testing.T) {
 // Release f4d5127d divided the storage among all streams in advance.
 func TestStreamsGetWhatThePlanGaveThem(t *testing.T) {
 	for _, tt := range []struct{ limit, queue, feature, store int64 }{
-		{256, 14, 14, 7}, {512, 28, 28, 14}, {2048, 130, 130, 66}, {4096, 266, 266, 136}, {7168, 1024, 188, 96},
-		{10240, 1024, 529, 271}, {12288, 1024, 1024, 224}, {14336, 1024, 1024, 1024},
+		{256, 14, 14, 7},
+		{512, 28, 28, 14},
+		{2048, 130, 130, 66},
+		{4096, 266, 266, 136},
+		{7168, 1024, 188, 96},
+		{10240, 1024, 529, 271},
+		{12288, 1024, 1024, 224},
+		{14336, 1024, 1024, 1024},
 	} {
 		for _, order := range listOrders() {
 			c := newModel(t, tt.limit*mib).create(order...)

@@ -76,7 +76,9 @@ func TestReleaseSparesOwnMessagesWithoutTheirClaims(t *testing.T) {
 		send(t, q, msgstore.Any, "running")
 		natstest.Eventually(t, "the message runs", func() bool { return ran.len() == 1 })
 
-		isQuestion := func(p testbed.Publish) bool { return strings.HasPrefix(p.Subject, q.Subject(wire.Touch.Relative("WORK"))) }
+		isQuestion := func(p testbed.Publish) bool {
+			return strings.HasPrefix(p.Subject, q.Subject(wire.Touch.Relative("WORK")))
+		}
 		server.SetTrap(testbed.Trap{Link: link, Effect: testbed.LoseRequest, Match: isQuestion})
 		naks := must(server.Conn().SubscribeSync("$JS.EVENT.ADVISORY.CONSUMER.MSG_NAKED.>"))
 		if err := q.Release(t.Context(), "k"); err != nil {
