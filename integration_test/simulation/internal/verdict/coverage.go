@@ -67,6 +67,8 @@ func ListProofs() []Proof {
 		{"A value never expires early", "expires-early", "lifetime-halved"},
 		{"a copy from `WatchPrefix`", "copy-differs", "watcher-splits-batch"},
 		{"Watchers report an expiry", "expiry-unreported", "watcher-ignores-expiry"},
+		{"jobs of `state.Send`", "state-send-differs", "relay-skips-a-row"},
+		{"in the order of their commits", "state-send-reordered", "relay-reverses-a-page"},
 		{"take effect in order", "outbox-cancel-missed", "cancel-overtakes-start"},
 		{"take effect in order", "outbox-start-lost", "repeated-cancel-hits-successor"},
 		{"One node at a time leads", "terms-overlap", "term-outlives-trust"},
