@@ -36,6 +36,13 @@ func layoutOf(t reflect.Type) *layout {
 	if cached, ok := layouts.Load(t); ok {
 		return cached.(*layout)
 	}
+	l := newLayout(t)
+	layouts.Store(t, l)
+	return l
+}
+
+// newLayout is layoutOf without the cache.
+func newLayout(t reflect.Type) *layout {
 	l := &layout{}
 	exported := l.collectFields(t, nil, nil)
 	for i, f := range exported {
@@ -49,7 +56,6 @@ func layoutOf(t reflect.Type) *layout {
 			l.encoded = append(l.encoded, f)
 		}
 	}
-	layouts.Store(t, l)
 	return l
 }
 
@@ -134,7 +140,7 @@ func (f field) extendPath(path string) string {
 // has the option "string". The map is empty if the struct accepts any member.
 func Fields(t reflect.Type) map[string]reflect.Type {
 	types := map[string]reflect.Type{}
-	for _, f := range layoutOf(t).encoded {
+	for _, f := range newLayout(t).encoded {
 		switch {
 		case f.isCatchAll:
 			return nil

@@ -34,3 +34,42 @@ func TestKnownMembersAreThoseThatGetDecoded(t *testing.T) {
 		}
 	}
 }
+
+// With Go 1.27, the members of such a field are those of the outer object.
+func TestClearedEmbedFieldStaysCleared(t *testing.T) {
+	type access struct {
+		Admin bool `json:",omitempty"`
+	}
+	wantCleared(t, &struct {
+		Access access `json:",embed"`
+	}{access{Admin: true}})
+	wantCleared(t, &struct {
+		Rest map[string]int `json:",embed"`
+	}{map[string]int{"Rest": 1, "a": 2}})
+	wantCleared(t, &struct {
+		Rest json.RawMessage `json:",embed,omitempty"`
+	}{json.RawMessage(`{"a":2}`)})
+}
+
+// wantCleared checks that an update from v to the zero value is stored, although JSON with spaces needs a merge.
+func wantCleared[T any](t *testing.T, v *T) {
+	t.Helper()
+	stored, _ := json.MarshalIndent(v, "", " ")
+	before, _ := json.Marshal(v)
+	after, _ := json.Marshal(new(T))
+	if got := Merge[T](stored, before, after, func(string) {}); string(got) != string(after) {
+		t.Errorf("Merge(%s) = %s, want %s", before, got, after)
+	}
+}
+
+type appended struct{ text string }
+
+func (a appended) AppendText(b []byte) ([]byte, error) { return append(b, a.text...), nil }
+
+func TestMarshalAcceptsTheMethodsThatGetCalled(t *testing.T) {
+	data, _ := json.Marshal(appended{"x"})
+	isCalled := string(data) == `"x"`
+	if _, err := Marshal(appended{"x"}, nil); (err == nil) != isCalled {
+		t.Errorf("Marshal() = %v for a value that encoding/json encodes as %s", err, data)
+	}
+}
