@@ -252,8 +252,9 @@ func afterRecover(f facts) step {
 	case m.uptime < unhealthyTimeout:
 		return waitFor(phaseRecover, m.problems)
 	}
-	return giveUp(ErrNotReady, "JetStream is not ready: %s: set EncryptionKey if the directory %s is encrypted, "+
-		"restore it from a backup, or move the stream's directory away to start without it", f.member.problems, f.dir)
+	return giveUp(ErrNotReady, "JetStream is not ready: %s: free some space if the disk is full, set EncryptionKey "+
+		"if the directory %s is encrypted, restore it from a backup, or move the stream's directory away to start without it",
+		f.member.problems, f.dir)
 }
 
 func afterCatchUp(f facts) step {
