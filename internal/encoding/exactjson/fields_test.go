@@ -67,7 +67,7 @@ type appended struct{ text string }
 func (a appended) AppendText(b []byte) ([]byte, error) { return append(b, a.text...), nil }
 
 func TestMarshalAcceptsTheMethodsThatGetCalled(t *testing.T) {
-	data, _ := json.Marshal(appended{"x"})
+	data, _ := json.Marshal(appended{"x"}) //nolint:staticcheck // Go 1.27 calls AppendText.
 	isCalled := string(data) == `"x"`
 	if _, err := Marshal(appended{"x"}, nil); (err == nil) != isCalled {
 		t.Errorf("Marshal() = %v for a value that encoding/json encodes as %s", err, data)
