@@ -22,6 +22,7 @@ type laterQueue struct {
 	span
 	copies bool
 	sparse bool
+	reread bool                       // whether the span has been extended
 	held   map[string]map[uint64]Held // by node
 }
 
@@ -42,6 +43,9 @@ func (s *scan) openLater(ctx context.Context, name queueName) (queue, error) {
 
 func (q *laterQueue) read(ctx context.Context, after uint64, size int) (b batch, err error) {
 	first, err := q.readSpan(ctx, q.span, after, 1)
+	if len(first) == 0 && err == nil && q.dropping && !q.reread {
+		return batch{last: after, more: true}, q.extendSpan(ctx)
+	}
 	if len(first) == 0 {
 		return b, err
 	}
@@ -78,6 +82,20 @@ func (q *laterQueue) read(ctx context.Context, after uint64, size int) (b batch,
 	}
 	q.sparse = 4*b.scanned < int(n)
 	return b, err
+}
+
+// extendSpan lets a purge meet the messages that were stored again behind its end while it ran, as RunNow does. They would
+// reach the next queue only after the purge has left it.
+func (q *laterQueue) extendSpan(ctx context.Context) error {
+	delete(q.infos, wire.Later)
+	info, err := q.streamInfo(ctx, wire.Later)
+	if err != nil {
+		return err
+	}
+
+	q.end = info.State.LastSeq
+	q.reread = true
+	return nil
 }
 
 // originalOf returns the sequence in MAIL of which m is a copy, or 0.
