@@ -20,6 +20,9 @@ import (
 // maxMessages is the limit of one call. Together with maxKeys, it stays below the 1,000 messages of an atomic batch.
 const maxMessages = 400
 
+// operationSend marks a row of the outbox.
+const operationSend = "SEND"
+
 // Send makes [Store.Update], [Store.UpdateMany] or [Store.Delete] send messages and start jobs if and only if the call stores
 // a change. This is the transactional outbox pattern. The messages come from [cluster.Node.Pack] and [jobs.Pack]:
 //
@@ -71,13 +74,14 @@ func (b *bucket) checkMessages(messages []cluster.Packed) error {
 
 // newRows returns a row of the outbox for each message.
 //
-// A row is marked as a tombstone, so that no release takes it for a value. Its key is never written again, because a crash of
-// NATS can revive a message that was overwritten.
+// A row has an operation, so that no release takes it for a value. It is not that of a tombstone, which `nats kv compact` would
+// remove. Its key is never written again, because a crash of NATS can revive a message that was overwritten.
 func (b *bucket) newRows(messages []cluster.Packed) []*nats.Msg {
 	rows := make([]*nats.Msg, len(messages))
 	for i, m := range messages {
 		rows[i] = newMessage(b.subject+wire.OutboxRowPrefix+rand.Text(), nil)
 		rows[i].Data = fmt.Appendf(nil, "%s\n%s", m.Subject, m.Data)
+		rows[i].Header.Set(read.HeaderOperation, operationSend)
 		write.IfRevision(0)(rows[i].Header)
 	}
 	return rows

@@ -320,6 +320,21 @@ func TestUnsentMessagesAreNoValues(t *testing.T) {
 	})
 }
 
+func TestCompactionKeepsUnsentMessages(t *testing.T) {
+	runWithWorker(t, func(t *testing.T, c *clustertest.Cluster, worker *cluster.Node) {
+		s := openShop(t, worker)
+		accept := s.refuseKeyed()
+		s.mustAdd("k", s.send(cluster.Key("k"), "paid"))
+
+		name := strings.TrimPrefix(s.bucket().Stream(), "KV_")
+		kv := must(must(jetstream.New(worker.Conn())).KeyValue(t.Context(), name))
+		must(0, kv.PurgeDeletes(t.Context(), jetstream.DeleteMarkersOlderThan(-1)))
+
+		accept()
+		clustertest.RequireSent(c, receipt{"paid"})
+	})
+}
+
 func TestSendRefusesBeforeItWrites(t *testing.T) {
 	runWithWorker(t, func(t *testing.T, c *clustertest.Cluster, worker *cluster.Node) {
 		s := openShop(t, worker)
