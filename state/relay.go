@@ -50,6 +50,7 @@ type sweep struct {
 	floor    uint64 // All rows before this sequence have been sent.
 	barriers packedjob.Barriers
 	left     int       // the number of rows that stay
+	refusal  error     // why a row stays that a node with other permissions or settings could send
 	endsAt   time.Time // zero until the sweep has reached the newest row
 }
 
@@ -58,6 +59,7 @@ func (s *sweep) isOver() bool {
 }
 
 // drain relays rows until no new one is left. It reads and sends with ctx, and deletes with a context that lasts at least as long.
+// It fails if another node might do better.
 func (r *relay) drain(ctx, deleting context.Context) error {
 	release, err := r.turn.Acquire(ctx, struct{}{})
 	if err != nil {
@@ -79,7 +81,7 @@ func (r *relay) drain(ctx, deleting context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return r.sweep.refusal
 }
 
 // beginSweep also raises the floor, which keeps a crash of NATS from reviving a row that was sent: the server can lose the
@@ -176,6 +178,9 @@ func (r *relay) sendPage(ctx context.Context, page []read.Message) (finished []u
 		isFirst := s.barriers.Check(row.Subject, row.Data) == nil
 		if isFirst && !packedjob.IsWaiting(row.Err) {
 			r.reportFailure(ctx, row.Err)
+		}
+		if errors.Is(row.Err, cluster.ErrDenied) || errors.Is(row.Err, cluster.ErrMissing) {
+			s.refusal = row.Err
 		}
 		s.barriers.Add(row.Subject, row.Data, row.Err)
 		s.left++
