@@ -15,10 +15,13 @@ import (
 	"github.com/nats-io/jwt/v2"
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 	"github.com/nats-io/nkeys"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // These tests run a node under each limit that a server or an account can have. The node must either work, or name the
@@ -146,6 +149,17 @@ func readSizes(ctx context.Context, n *cluster.Node) map[string]int64 {
 	return sizes
 }
 
+// readFinalSizes is like readSizes, but returns the size up to which a stream grows.
+func readFinalSizes(ctx context.Context, n *cluster.Node) map[string]int64 {
+	js := must(jetstream.New(n.Conn()))
+	sizes := readSizes(ctx, n)
+	for name := range sizes {
+		stream, _ := wire.Cluster(n.Cluster()).LookupStream(name)
+		sizes[name] = provision.ExpectedLimit(must(js.Stream(ctx, stream.Name)).CachedInfo())
+	}
+	return sizes
+}
+
 func (c limitCase) run(t *testing.T) {
 	url, login := c.startServers(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -175,7 +189,7 @@ func (c limitCase) run(t *testing.T) {
 	if c.ratio == 0 {
 		return
 	}
-	sizes := readSizes(ctx, s.Node)
+	sizes := readFinalSizes(ctx, s.Node)
 	for _, name := range []string{"jobs", "waits", "events", "topics", "lanes", "state.accounts", "state.stock"} {
 		if sizes[name]*c.ratio < sizes["work"] {
 			t.Errorf("%s has less than its share: %v", name, sizes)
