@@ -3,11 +3,13 @@
 package limits_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
@@ -25,7 +27,11 @@ func (l *lab) openDocuments() (*cluster.Node, *state.Store[string]) {
 }
 
 func (l *lab) storeDocument(documents *state.Store[string], key string) error {
-	_, err := documents.Update(l.ctx(), key, func(text *string) error {
+	return setDocument(l.ctx(), documents, key)
+}
+
+func setDocument(ctx context.Context, documents *state.Store[string], key string) error {
+	_, err := documents.Update(ctx, key, func(text *string) error {
 		*text = strings.Repeat("x", documentBytes)
 		return nil
 	})
@@ -63,6 +69,35 @@ func TestNodesGrowStreamsTogether(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestShortLivedWritersGrowAStore(t *testing.T) {
+	onOneAndThree(t, "jetstream { max_file_store: 512MB }", func(l *lab) {
+		n, _ := l.openDocuments()
+		first := readSizes(l.ctx(), n)["state.documents"]
+
+		for i := int64(0); i*documentBytes < first*11/10; i++ {
+			writer, documents := l.openDocuments()
+			ctx, cancel := context.WithTimeout(l.ctx(), 1900*time.Millisecond) // This is less than the time between two steps.
+			err := setDocument(ctx, documents, fmt.Sprint(i))
+			cancel()
+			l.must(errors.Join(err, writer.Close()))
+		}
+	})
+}
+
+func TestStoreGrowsWhileAServerIsDown(t *testing.T) {
+	t.Parallel()
+	natstest.Slow(t)
+	servers := natstest.StartCluster(t, 3, natstest.ConfigText("jetstream { max_file_store: 512MB }")).Servers
+	l := &lab{T: t, url: servers[0].URL()}
+	n, documents := l.openDocuments()
+	first := readSizes(l.ctx(), n)["state.documents"]
+
+	servers[2].Kill()
+	for i := int64(0); i*documentBytes < 2*first; i++ {
+		l.must(l.storeDocument(documents, fmt.Sprint(i)))
 	}
 }
 

@@ -32,6 +32,7 @@ var unconfirmedUsers = map[string]string{
 	"pace.probeLoad":                      "it only sets a pace",
 	"peering.listStreamNames":             "it names streams that have no running server, which therefore cannot be confirmed",
 	"provision.ReadReplication":           "it reads configurations for a warning",
+	"provision.growingStream.check":       "it estimates free space, and a change of the stream confirms the reading",
 	"provision.listNames":                 "the caller that returns a list confirms each stream of the cluster",
 	"provision.provisioner.lookUp":        "creating a stream that exists changes nothing",
 	"provision.provisioner.provisionOnce": "it uses only the error, which is confirmed",

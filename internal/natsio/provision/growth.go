@@ -24,8 +24,8 @@ import (
 // A stream that has started below its default size is enlarged by its writers, so an idle cluster makes no request for that.
 
 const (
-	// stepInterval is how long a node must have seen a size before it changes it. By then, the other nodes have given up
-	// their attempts at the previous step, which would shrink the stream if they were applied after the next one.
+	// stepInterval is the least time between two steps. By then, the other nodes have given up their attempts at the
+	// previous step, which would shrink the stream if they were applied after the next one.
 	stepInterval = natsio.RequestTimeout
 
 	// A stream that cannot grow is tried again with exponential backoff.
@@ -50,7 +50,8 @@ type growingStream struct {
 	name    string
 	log     *slog.Logger
 
-	permit flight.Limiter[struct{}] // One writer at a time reads and enlarges the stream.
+	permit  flight.Limiter[struct{}] // One writer at a time reads and enlarges the stream.
+	attempt context.Context          // It is done when the latest attempt at a step has ended. The permit guards it.
 
 	mu      sync.Mutex
 	gauge   gauge
@@ -162,6 +163,7 @@ func (s *growingStream) needsReading() bool {
 type pressure struct {
 	used            int64 // including the writes that have not arrived
 	isDue, isUrgent bool
+	fits            bool          // The writes would be stored without another step.
 	wait            time.Duration // until the next step is allowed
 }
 
@@ -184,11 +186,13 @@ func (s *growingStream) observe(nc *nats.Conn, info *jetstream.StreamInfo, incom
 
 	used := int64(info.State.Bytes) + max(incoming, s.gauge.inFlight)
 	s.gauge.record(info, used)
+	age := max(now.Sub(s.seenAt), info.TimeStamp.Sub(lastStep(info.Config))) // The clocks of two servers can differ.
 	return pressure{
 		used:     used,
 		isDue:    used > level(info.Config, dueParts) && !now.Before(s.retryAt),
 		isUrgent: used > level(info.Config, urgentParts),
-		wait:     s.seenAt.Add(stepInterval).Sub(now),
+		fits:     used <= level(info.Config, fullParts),
+		wait:     stepInterval - max(age, 0),
 	}
 }
 
@@ -215,35 +219,66 @@ func (s *growingStream) check(ctx context.Context, nc *nats.Conn, incoming int64
 		}
 
 		p := s.observe(nc, info, incoming)
-		switch {
-		case !p.isDue, p.wait > 0 && !p.isUrgent:
+		if !p.isDue || p.wait > 0 && !p.isUrgent {
 			return info, nil
-		case p.wait > 0:
-			natsio.Sleep(ctx, p.wait)
-			continue
 		}
-
-		err = s.enlarge(ctx, js, info, p.used)
-		isInterrupted := p.isUrgent && ctx.Err() != nil // The next writer must try, or it would be refused.
-		if err != nil && !isInterrupted {
-			s.postpone(ctx, err)
-		}
-		if err != nil {
-			return info, err
+		if !s.awaitStep(ctx, js, info, p) {
+			return info, ctx.Err()
 		}
 	}
 }
 
-// postpone delays the next attempt after a failure.
-func (s *growingStream) postpone(ctx context.Context, err error) {
+// awaitStep waits until a step is allowed, or has been tried. It returns false if the writer has no time for that. A write
+// that fits keeps half of its time.
+func (s *growingStream) awaitStep(ctx context.Context, js jetstream.JetStream, info *jetstream.StreamInfo, p pressure) bool {
+	if deadline, ok := ctx.Deadline(); ok && p.fits {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
+	}
+	if p.wait > 0 {
+		return natsio.Sleep(ctx, p.wait)
+	}
+
+	if s.attempt == nil || s.attempt.Err() != nil {
+		s.attempt = s.startStep(ctx, js, info, p.used)
+	}
+	select {
+	case <-s.attempt.Done():
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// startStep returns a context that is done when the attempt has ended. The attempt outlasts its writer, or writers with
+// short deadlines would never complete one.
+func (s *growingStream) startStep(ctx context.Context, js jetstream.JetStream, info *jetstream.StreamInfo, used int64) context.Context {
+	attempt, end := context.WithCancel(context.WithoutCancel(ctx))
+	go func() {
+		defer end()
+		if err := s.enlarge(attempt, js, info, used); err != nil && !js.Conn().IsClosed() {
+			s.postpone(err)
+		}
+	}()
+	return attempt
+}
+
+// postpone delays the next attempt after a failure. Only a refusal makes the delay grow, because an outage ends unannounced.
+func (s *growingStream) postpone(err error) {
+	limit := firstGrowthBackoff
+	if errors.Is(err, errNoStorage) || errors.Is(err, errServersTooSmall) || errors.Is(err, natsio.ErrDenied) {
+		limit = maxGrowthBackoff
+	}
+
 	s.mu.Lock()
 	isFirst := s.backoff == 0
-	s.backoff = min(max(2*s.backoff, firstGrowthBackoff), maxGrowthBackoff)
+	s.backoff = min(max(2*s.backoff, firstGrowthBackoff), limit)
 	s.retryAt = time.Now().Add(s.backoff)
 	size := s.size
 	s.mu.Unlock()
 
-	if isFirst && ctx.Err() == nil {
+	if isFirst {
 		s.log.Warn("a stream is nearly full and cannot grow: give NATS more storage, or set its size with `catga streams set`",
 			"stream", s.name, "bytes", size, "err", err)
 	}
@@ -276,6 +311,7 @@ func (s *growingStream) enlarge(ctx context.Context, js jetstream.JetStream, inf
 			}
 
 			setAutomaticSize(want, next.size, target)
+			recordStep(want, have.TimeStamp)
 			return nil
 		}
 

@@ -2,6 +2,8 @@ package provision
 
 import (
 	"fmt"
+	"strings"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -16,7 +18,8 @@ const (
 	dueParts    = 30 // It grows.
 	lateParts   = 31 // It has normally grown by then.
 	stuckParts  = 32 // The findings report it.
-	urgentParts = 35 // Writers wait until it has grown.
+	urgentParts = 35 // Writers wait until it has grown, if they have the time.
+	fullParts   = 38 // All writers wait.
 )
 
 const (
@@ -38,6 +41,20 @@ func setAutomaticSize(c *jetstream.StreamConfig, size, target int64) {
 	} else {
 		delete(c.Metadata, wire.MetadataAutomaticSize)
 	}
+}
+
+// recordStep adds the time of a step to an automatic size, so that new nodes know it.
+func recordStep(c *jetstream.StreamConfig, at time.Time) {
+	if sizes, ok := c.Metadata[wire.MetadataAutomaticSize]; ok {
+		c.Metadata[wire.MetadataAutomaticSize] = sizes + " " + at.UTC().Format(time.RFC3339Nano)
+	}
+}
+
+// lastStep returns when a stream has last grown, by the clock of NATS, or the zero time.
+func lastStep(c jetstream.StreamConfig) time.Time {
+	_, text, _ := strings.Cut(c.Metadata[wire.MetadataAutomaticSize], " ")
+	at, _ := time.Parse(time.RFC3339Nano, text)
+	return at
 }
 
 // growthTarget returns the size to which a stream may grow, or 0 if it has reached that or somebody has chosen its size.
