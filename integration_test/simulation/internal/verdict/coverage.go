@@ -65,6 +65,7 @@ func ListProofs() []Proof {
 		{"never see a part of one", "torn-read", "scan-ends-early"},
 		{"An expired value is never returned", "expired-value-returned", "get-ignores-expiry"},
 		{"A value never expires early", "expires-early", "lifetime-halved"},
+		{"a transaction leaves unchanged", "transaction-lost", "unchanged-value-gets-ttl"},
 		{"a copy from `WatchPrefix`", "copy-differs", "watcher-splits-batch"},
 		{"Watchers report an expiry", "expiry-unreported", "watcher-ignores-expiry"},
 		{"jobs of `state.Send`", "state-send-differs", "relay-skips-a-row"},
@@ -119,6 +120,8 @@ func ListUnsimulated() []string {
 	return []string{
 		// A program gives each ID one mode. Package jobs tests the changes in fake time.
 		"The options of `Start` can change",
+		// The simulated servers have ample storage. Package limits tests growth with real ones.
+		"grows before it rejects",
 		"written in a SQL transaction",   // A database does not run in fake time.
 		"lets the relay delete the rows", // Package sqltx tests that with a fake database.
 		// The simulator restarts nats-server without package embedded. Package disks tests damage with real processes.
