@@ -36,7 +36,13 @@ func configs(t testing.TB, n int) []Config {
 // startAll starts servers at the same time. They end with the test.
 func startAll(t testing.TB, cfgs []Config) []*Server {
 	t.Helper()
-	ctx := within(t, 3*time.Minute) // Servers that complete their copies restart, possibly one after another.
+	return startAllWithin(t, time.Minute, cfgs)
+}
+
+// startAllWithin is startAll with a time limit of its own.
+func startAllWithin(t testing.TB, limit time.Duration, cfgs []Config) []*Server {
+	t.Helper()
+	ctx := within(t, limit)
 	servers := make([]*Server, len(cfgs))
 	var wg sync.WaitGroup
 	for i, cfg := range cfgs {

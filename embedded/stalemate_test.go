@@ -25,6 +25,9 @@ import (
 	"github.com/catga/catga-go/state"
 )
 
+// repairLimit allows for servers that complete their copies and restart, possibly one after another.
+const repairLimit = 3 * time.Minute
+
 const (
 	accountsStream = "KV_catga-state_shop_accounts"
 	accountCount   = 12
@@ -185,7 +188,7 @@ func TestLaggardCopiesItsMessagesFromAFollower(t *testing.T) {
 				early = append(early, late...)
 				late = nil
 			}
-			servers := startAll(t, early)
+			servers := startAllWithin(t, repairLimit, early)
 			if !strings.Contains(log(), "copying its messages from another replica") {
 				t.Errorf("the laggard has logged:\n%s\nwant it to copy its messages", log())
 			}
@@ -194,7 +197,7 @@ func TestLaggardCopiesItsMessagesFromAFollower(t *testing.T) {
 			}
 			b.wantBalance(t, "last", 7)
 
-			servers = append(servers, startAll(t, late)...)
+			servers = append(servers, startAllWithin(t, repairLimit, late)...)
 			for _, s := range append(servers, b.follower) {
 				natstest.Eventually(t, "the replica has every key", func() bool { return countLocal(s, accountsStream) == accountCount+1 })
 			}
@@ -238,7 +241,7 @@ func TestMessagesThatAnAbsentServerMayHaveAreSkippedOnlyWithAcceptLoss(t *testin
 	}
 
 	survivors[0].AcceptLoss = code.FindStringSubmatch(logs[0]())[1]
-	js := jetStream(t, startAll(t, survivors)[0].Conn())
+	js := jetStream(t, startAllWithin(t, repairLimit, survivors)[0].Conn())
 	natstest.Eventually(t, "the stream continues", func() bool {
 		ack, err := js.Publish(within(t, time.Second), "S", nil, jetstream.WithMsgID("next"))
 		return err == nil && ack.Sequence == storedMessages+1
