@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"time"
 )
@@ -58,7 +59,7 @@ func (p *puller) takesTurns() bool {
 		return false
 	}
 	nodes, _ := p.share()
-	return nodes > maxNodesWithoutTurns
+	return nodes > cmp.Or(p.q.MaxNodesWithoutTurns, maxNodesWithoutTurns)
 }
 
 // announceDelivery tells the other nodes how many of them should pull, unless they know that already.
