@@ -3,7 +3,7 @@ package kvregistry
 import (
 	"time"
 
-	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/lazy"
 	"github.com/catga/catga-go/kvregistry/internal/lease"
 )
 
@@ -26,7 +26,7 @@ func (l *loop) findDeadline(now time.Time) time.Time {
 		deadline = l.catchUp.findDeadline(deadline)
 	}
 	if l.keeper.Own().IsRegistered() {
-		return natsio.Earliest(deadline, l.nextRenewal, l.nextHeartbeat)
+		return lazy.Earliest(deadline, l.nextRenewal, l.nextHeartbeat)
 	}
 	return deadline
 }

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/lazy"
 )
 
 // lazyDeadlineContext is a context with a timeout that can be paused. It creates its timer only when something waits for
@@ -39,7 +39,7 @@ func (t *lazyDeadlineContext) Err() error {
 }
 
 func (t *lazyDeadlineContext) Value(key any) any {
-	if natsio.IsCancellationKey(key) {
+	if lazy.IsCancellationKey(key) {
 		return t.innerContext().Value(key)
 	}
 	return t.parent.Value(key)

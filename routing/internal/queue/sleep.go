@@ -3,20 +3,20 @@ package queue
 import (
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/lazy"
 )
 
 // sleepState lets an idle puller skip its ticks. Every event is followed by a tick, so only a tick that leaves no chore
 // behind begins a sleep.
 type sleepState struct {
-	ticker      *natsio.Ticker
+	ticker      *lazy.Ticker
 	connected   chan nats.Status
 	viewChanged <-chan struct{} // nil while the next tick is planned anyway
 	hasTicked   bool            // The latest event was a tick.
 }
 
 func newSleepState(nc *nats.Conn) sleepState {
-	return sleepState{ticker: natsio.NewTicker(tickInterval), connected: nc.StatusChanged(nats.CONNECTED)}
+	return sleepState{ticker: lazy.NewTicker(tickInterval), connected: nc.StatusChanged(nats.CONNECTED)}
 }
 
 func (s *sleepState) close(nc *nats.Conn) {

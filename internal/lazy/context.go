@@ -1,4 +1,4 @@
-package natsio
+package lazy
 
 import (
 	"context"
@@ -9,22 +9,22 @@ import (
 // Deriving a context registers it with its parent, under a lock that all its siblings share, and may start a timer. Most
 // of the contexts around a short handler end before anything has looked at them.
 
-// WithLazyCancel is [context.WithCancelCause], but derives the context only when its cancellation is first looked at.
-func WithLazyCancel(parent context.Context) (context.Context, context.CancelCauseFunc) {
+// WithCancel is [context.WithCancelCause], but derives the context only when its cancellation is first looked at.
+func WithCancel(parent context.Context) (context.Context, context.CancelCauseFunc) {
 	c := &lazyContext{parent: parent}
 	return c, c.cancel
 }
 
-// WithLazyTimeout is the same for [context.WithTimeoutCause], except that it ignores the parent's deadline. The parent
+// WithTimeout is the same for [context.WithTimeoutCause], except that it ignores the parent's deadline. The parent
 // still cancels the result when that passes.
-func WithLazyTimeout(parent context.Context, timeout time.Duration, cause error) (context.Context, context.CancelCauseFunc) {
+func WithTimeout(parent context.Context, timeout time.Duration, cause error) (context.Context, context.CancelCauseFunc) {
 	c := &lazyContext{parent: parent, deadline: time.Now().Add(timeout), expiry: cause}
 	return c, c.cancel
 }
 
 type lazyContext struct {
 	parent   context.Context
-	deadline time.Time // zero for WithLazyCancel
+	deadline time.Time // zero for WithCancel
 	expiry   error
 
 	mu         sync.Mutex

@@ -1,4 +1,4 @@
-package natsio
+package lazy
 
 import (
 	"context"
@@ -28,9 +28,9 @@ func TestLazyContextsEndLikeEagerOnes(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				parent, cancelParent := context.WithCancelCause(t.Context())
 				defer cancelParent(nil)
-				ctx, cancel := WithLazyCancel(parent)
+				ctx, cancel := WithCancel(parent)
 				if c.hasTimeout {
-					ctx, cancel = WithLazyTimeout(parent, time.Second, expiry)
+					ctx, cancel = WithTimeout(parent, time.Second, expiry)
 				}
 				if isWatched {
 					child, release := context.WithCancel(ctx)

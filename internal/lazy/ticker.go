@@ -1,4 +1,4 @@
-package natsio
+package lazy
 
 import (
 	"slices"
