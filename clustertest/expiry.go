@@ -7,9 +7,9 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/inspect/statestores"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/policy/expiry"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -40,7 +40,7 @@ func (c *Cluster) expireValues(ctx context.Context, now time.Time) error {
 }
 
 func (c *Cluster) isExpired(m read.Message, now time.Time) bool {
-	return statestores.IsExpired(m, now.Add(-c.offsetOf(m)))
+	return expiry.HasPassed(m, now.Add(-c.offsetOf(m)))
 }
 
 // writeTombstone replaces a value unless it was just renewed. Like package state, it keeps the record of state.By.
@@ -51,7 +51,7 @@ func (c *Cluster) writeTombstone(ctx context.Context, value read.Message) error 
 			tombstone.Header[header] = values
 		}
 	}
-	tombstone.Header.Set(statestores.HeaderOperation, "DEL")
+	tombstone.Header.Set(read.HeaderOperation, "DEL")
 
 	_, err := c.js.PublishMsg(ctx, tombstone, jetstream.WithExpectLastSequencePerSubject(value.Seq))
 	if natsio.IsRevisionConflict(err) {

@@ -6,8 +6,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/inspect/statestores"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/policy/expiry"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -49,13 +49,13 @@ func (x *index) has(m read.Message) bool {
 
 // record adds the new last message of a subject.
 func (x *index) record(m read.Message) {
-	hasValue := !statestores.IsAbsent(m)
+	hasValue := !m.IsAbsent()
 	x.entries[m.Subject] = indexEntry{revision: m.Seq, written: m.Time.UnixNano(), hasValue: hasValue}
 	x.pending = append(x.pending, m)
 
 	due := removalOf(m)
 	if hasValue {
-		due = statestores.ExpiryOf(m)
+		due = expiry.Of(m)
 	}
 	if due.IsZero() {
 		delete(x.timers, m.Subject)

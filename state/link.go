@@ -29,7 +29,7 @@ func (s linkedStore) Snapshot(ctx context.Context, prefix string) ([]statestores
 
 	entries := make([]statestores.Entry, 0, len(latest))
 	for _, m := range latest {
-		if !statestores.IsAbsent(m) {
+		if !m.IsAbsent() {
 			entries = append(entries, statestores.NewEntry(s.name, m))
 		}
 	}
@@ -56,7 +56,7 @@ func (s linkedStore) planChanges(ctx context.Context, old []read.Message, plan s
 
 	entries := make([]statestores.Entry, len(old))
 	for i, m := range old {
-		if !statestores.IsAbsent(m) {
+		if !m.IsAbsent() {
 			entries[i] = statestores.NewEntry(s.name, m)
 		}
 	}

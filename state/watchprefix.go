@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/catga/catga-go/internal/inspect/statestores"
 	"github.com/catga/catga-go/internal/natsio/read"
 )
 
@@ -65,7 +64,7 @@ func (s *Store[T]) decodeBatch(prefix string, changes []read.Message, inCopy map
 		switch {
 		case decodeErr != nil:
 			err = s.wrapError("watch", key, decodeErr)
-		case !statestores.IsAbsent(latest[key]):
+		case !latest[key].IsAbsent():
 			inCopy[key] = true
 			batch = append(batch, Change[T]{Key: key, Value: value})
 		case inCopy[key]:

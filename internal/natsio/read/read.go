@@ -143,6 +143,11 @@ func provesItself(q Query, isFound bool) bool { return isFound && q.LastBySubj =
 // HeaderOperation marks the tombstone of a key in a KV bucket.
 const HeaderOperation = "KV-Operation"
 
+// IsAbsent reports whether m means that a key has no value: m is missing, a tombstone, or the server's expiry marker.
+func (m Message) IsAbsent() bool {
+	return m.Seq == 0 || m.Header.Get(HeaderOperation) != "" || m.Header.Get(jetstream.MarkerReasonHeader) != ""
+}
+
 // errBehind means that the leader has not yet applied a message that another replica has.
 var errBehind = errors.New("the leader of the stream is behind")
 
