@@ -36,9 +36,9 @@ type condition struct {
 	revision uint64
 }
 
-// ruling is what a refusal has turned out to mean.
+// ruling is what a reply has turned out to mean.
 type ruling struct {
-	ack    *jetstream.PubAck // set if the message is stored nevertheless
+	ack    *jetstream.PubAck // set if the message is stored
 	err    error
 	isOpen bool // Sending the message again may settle it.
 }

@@ -1,6 +1,5 @@
 // Package expiry decides when a value of package state expires. A store, its inspection and clustertest share this rule.
-//
-// The package has no clock and does no I/O.
+// It has no clock and does no I/O.
 package expiry
 
 import (
