@@ -100,8 +100,8 @@ type decision struct {
 // of the iteration to the name of the wait. A wait can have up to 1,000 cases.
 func AwaitAny(ctx context.Context, name string, timeout time.Duration, cases ...Case) (index int, err error) {
 	err = runWait(ctx, jobrecord.TypeAny, name, func(ctx context.Context, r *run, key string) error {
-		if err := r.checkCases(cases); err != nil {
-			return r.stop(cluster.Permanent(describeWait(jobrecord.TypeAny, name, err)))
+		if err := r.waits.checkCases(r.id, cases); err != nil {
+			return r.control.stop(cluster.Permanent(describeWait(jobrecord.TypeAny, name, err)))
 		}
 		d, err := r.loadDecision(ctx, key, timeout, cases)
 		if err == nil {
@@ -115,12 +115,12 @@ func AwaitAny(ctx context.Context, name string, timeout time.Duration, cases ...
 	return index, nil
 }
 
-func (r *run) checkCases(cases []Case) error {
+// checkCases returns an error if the job with the given ID cannot wait for the cases.
+func (t *waitTracker) checkCases(id string, cases []Case) error {
 	if len(cases) == 0 || len(cases) > maxCases {
 		return fmt.Errorf("the wait has %d cases: pass 1 to %d", len(cases), maxCases)
 	}
 	listed := make(map[string]bool, len(cases))
-	open := 0
 	for i, c := range cases {
 		switch target := reflect.ValueOf(c.target); {
 		case c.source == "":
@@ -129,17 +129,14 @@ func (r *run) checkCases(cases []Case) error {
 			return fmt.Errorf("case %d: %w", i, errLongName)
 		case c.target != nil && (target.Kind() != reflect.Pointer || target.IsNil()):
 			return fmt.Errorf("case %.200s has a %T: pass a pointer to the variable that receives the value", c.id(), c.target)
-		case c.source == sourceJob && c.name == r.id:
+		case c.source == sourceJob && c.name == id:
 			return errors.New("a job cannot wait for itself")
 		case listed[c.id()]:
 			return fmt.Errorf("case %.200s is listed twice", c.id())
 		}
 		listed[c.id()] = true
-		if !r.consumed[c.id()] {
-			open++
-		}
 	}
-	if open == 0 {
+	if !slices.ContainsFunc(cases, func(c Case) bool { return !t.isConsumed(c) }) {
 		return errors.New("every case has already won an earlier wait, so none can become ready")
 	}
 	return nil
@@ -147,17 +144,17 @@ func (r *run) checkCases(cases []Case) error {
 
 // loadDecision returns the stored outcome of a wait, and decides it if no run has yet.
 func (r *run) loadDecision(ctx context.Context, key string, timeout time.Duration, cases []Case) (d decision, err error) {
-	if err := r.replayFailure(decisionPrefix + key); err != nil {
+	if err := r.failures.replay(decisionPrefix + key); err != nil {
 		return d, cluster.Permanent(err)
 	}
-	if data, decided := r.steps.lookUp(decisionPrefix + key); decided {
+	if data, decided := r.checkpoints.lookUp(decisionPrefix + key); decided {
 		err = json.Unmarshal(data, &d)
 		return d, err
 	}
-	if err := r.undo.refuseForward(); err != nil {
+	if err := r.control.refuseForward(); err != nil {
 		return d, err
 	}
-	cases = slices.DeleteFunc(slices.Clone(cases), func(c Case) bool { return r.consumed[c.id()] })
+	cases = slices.DeleteFunc(slices.Clone(cases), r.waits.isConsumed)
 	d, err = r.newSelection(key, timeout, cases).decide(ctx)
 	if err == nil {
 		r.traceWaitEnd(ctx, jobrecord.TypeAny, key, cmp.Or(d.Case, outcomeTimeout))
@@ -166,7 +163,7 @@ func (r *run) loadDecision(ctx context.Context, key string, timeout time.Duratio
 		r.failures.add(decisionPrefix+key, err)
 		return d, err
 	}
-	return d, r.stopUnlessCanceled(err)
+	return d, r.control.stopUnlessCanceled(err)
 }
 
 // applyDecision gives the handler the case that has won, and returns its index.
@@ -176,27 +173,22 @@ func (r *run) applyDecision(ctx context.Context, d decision, cases []Case) (inde
 	}
 	index = slices.IndexFunc(cases, func(c Case) bool { return c.id() == d.Case })
 	if index < 0 {
-		return 0, r.stop(cluster.Permanent(fmt.Errorf(
+		return 0, r.control.stop(cluster.Permanent(fmt.Errorf(
 			"jobs: the case %.200s has won a wait in an earlier run, but is not among its cases now: give the changed wait a new name", d.Case)))
 	}
 	c := cases[index]
-	if c.source != sourcePush {
-		if r.consumed == nil {
-			r.consumed = map[string]bool{}
-		}
-		r.consumed[d.Case] = true
-	}
+	r.waits.consume(c)
 	switch c.source {
 	case sourceJob: // After a retry, this waits for a job that had failed.
-		return index, r.stopUnlessCanceled(r.awaitJobs(ctx, []string{c.name}))
+		return index, r.control.stopUnlessCanceled(r.awaitJobs(ctx, []string{c.name}))
 	case sourceSignal:
-		d.Value = r.currentRecord().Notes.Signals[c.key()].Value
+		d.Value = r.writer.currentRecord().Notes.Signals[c.key()].Value
 	}
 	if err := c.decode(d.Value, true); err != nil {
-		return 0, r.stop(fmt.Errorf("jobs: decode the stored value of %.200s: %w", d.Case, err))
+		return 0, r.control.stop(fmt.Errorf("jobs: decode the stored value of %.200s: %w", d.Case, err))
 	}
 	if c.source == sourceSignal {
-		return index, r.takeSignal(ctx, c.key())
+		return index, r.writer.takeSignal(ctx, c.key())
 	}
 	return index, nil
 }

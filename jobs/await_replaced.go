@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"time"
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/outcome"
@@ -31,25 +32,25 @@ func (r *run) readAwaited(ctx context.Context, id string) (record, error) {
 	if outcome.Ignore(err, ErrNotFound, errAwaitsSeries) != nil {
 		return j, err
 	}
-	return r.preferAwaited(ctx, id, r.nameAwaited(&j), j, err)
+	return r.preferAwaited(ctx, id, r.outcomes.nameAwaited(&j, r.now()), j, err)
 }
 
 // nameAwaited returns the name of the outcome that the run waits for, given the current record under an ID.
-func (r *run) nameAwaited(j *record) string {
-	name, round := j.OutcomeName(), r.loaded.Life.Continuations
+func (t *outcomeTracker) nameAwaited(j *record, now time.Time) string {
+	name, round := j.OutcomeName(), t.loaded.Life.Continuations
 	key := jobrecord.AwaitedPrefix + wire.JobKey(j.ID)
-	stored, isKnown := r.steps.lookUp(key)
-	switch earlier, _ := r.lookUpOutcome(j.ID); {
+	stored, isKnown := t.checkpoints.lookUp(key)
+	switch earlier, _ := t.lookUp(j.ID); {
 	case earlier != nil: // After a retry, a replacement counts as a repair.
-	case j.IsChildOf(r.id, r.identity()) && j.Life.ParentRound == round:
-	case r.deferred.hasChild(j.ID):
-		return jobrecord.ChildOutcomeName(r.identity(), round)
+	case j.IsChildOf(t.id, t.identity) && j.Life.ParentRound == round:
+	case t.checkpoints.hasChild(j.ID):
+		return jobrecord.ChildOutcomeName(t.identity, round)
 	case isKnown:
 		_ = json.Unmarshal(stored, &name) // The step holds a string.
-	case !j.Phase(r.now()).HasStopped():
+	case !j.Phase(now).HasStopped():
 		stored, _ = json.Marshal(name) // A string cannot fail to encode.
-		r.steps.addResults(map[string]json.RawMessage{key: stored})
-		r.deferred.addStep(key, stored)
+		t.checkpoints.addResults(map[string]json.RawMessage{key: stored})
+		t.checkpoints.deferStep(key, stored)
 	}
 	return name
 }

@@ -109,7 +109,7 @@ func (s *selection) decide(ctx context.Context) (decision, error) {
 
 func (s *selection) isOver() bool {
 	tolerance := time.Duration(0)
-	if s.hasBegun && s.waitOver {
+	if s.hasBegun && s.waits.isOver {
 		tolerance = min(timerTolerance, s.wait.Deadline.Sub(s.wait.Since)/100)
 	}
 	return !s.now().Add(tolerance).Before(s.wait.Deadline)
@@ -125,7 +125,7 @@ func (s *selection) findFirstCase(ctx context.Context, isOver bool) (*candidate,
 		return job, nil
 	}
 	if job != nil || isOver {
-		if err := s.save(ctx, jobrecord.Save{}); err != nil { // This catches up with the record.
+		if err := s.writer.save(ctx, jobrecord.Save{}); err != nil { // This catches up with the record.
 			return nil, err
 		}
 	}
@@ -143,12 +143,12 @@ func (s *selection) findFirstCase(ctx context.Context, isOver bool) (*candidate,
 // has ended since it was read did so after those that had ended by then.
 func (s *selection) refreshJobs(ctx context.Context, all bool) error {
 	ids := slices.DeleteFunc(slices.Clone(s.wait.Jobs), func(id string) bool {
-		known, ok := s.awaited[id]
+		known, ok := s.outcomes.listed[id]
 		return ok && (!all || known.outcome.State.Ended())
 	})
 	found := make([]awaitedJob, len(ids))
 	err := flight.ForEach(jobstore.RequestsPerJob, len(ids), func(i int) error {
-		if o, ok, _ := s.findOutcome(ids[i]); ok && s.isOutcomeSettled(ids[i]) {
+		if o, ok, _ := s.findOutcome(ids[i]); ok && s.outcomes.isSettled(ids[i]) {
 			found[i].outcome = o
 			return nil
 		}
@@ -160,18 +160,18 @@ func (s *selection) refreshJobs(ctx context.Context, all bool) error {
 	if err != nil {
 		return err
 	}
-	if s.awaited == nil {
-		s.awaited = map[string]awaitedJob{}
+	if s.outcomes.listed == nil {
+		s.outcomes.listed = map[string]awaitedJob{}
 	}
 	for i, id := range ids {
-		s.awaited[id] = found[i]
+		s.outcomes.listed[id] = found[i]
 	}
 	return nil
 }
 
 func (s *selection) findFirstJob() (first *candidate) {
 	for _, c := range s.cases {
-		if j := s.awaited[c.name]; c.source == sourceJob && j.outcome.State.Ended() && (first == nil || j.order < first.order) {
+		if j := s.outcomes.listed[c.name]; c.source == sourceJob && j.outcome.State.Ended() && (first == nil || j.order < first.order) {
 			first = &candidate{Case: c, at: j.ended, order: j.order, decision: decision{Case: c.id()}, outcome: j.outcome}
 		}
 	}
@@ -180,7 +180,7 @@ func (s *selection) findFirstJob() (first *candidate) {
 
 // findFirstArrival returns the oldest signal or value among the cases, or nil.
 func (s *selection) findFirstArrival(ctx context.Context) (first *candidate, err error) {
-	j := s.currentRecord() // All cases are judged by one version of the record, or a later signal could overtake a value.
+	j := s.writer.currentRecord() // All cases are judged by one version of the record, or a later signal could overtake a value.
 	for _, c := range s.cases {
 		var ready *candidate
 		switch c.source {
@@ -216,7 +216,7 @@ func (s *selection) checkSignal(ctx context.Context, j *record, c Case) (*candid
 		if err := s.judgeSignal(ctx, c.key(), signal, mismatch); err != nil {
 			return nil, err
 		}
-		if s.currentRecord().Notes.Signals[c.key()].Digest != signal.Digest {
+		if s.writer.currentRecord().Notes.Signals[c.key()].Digest != signal.Digest {
 			return nil, nil // The value was replaced, which wakes the job again.
 		}
 	}
@@ -228,7 +228,7 @@ func (s *selection) checkSignal(ctx context.Context, j *record, c Case) (*candid
 }
 
 func (s *selection) checkQueue(ctx context.Context, j *record, c Case) (*candidate, error) {
-	for n := s.received[c.key()]; n < j.Flow.Queues[c.key()].Pushed; n++ {
+	for n := s.writer.listReceived()[c.key()]; n < j.Flow.Queues[c.key()].Pushed; n++ {
 		head, err := s.records.ReadSlot(ctx, j, c.key(), n)
 		if err != nil {
 			return nil, err
@@ -276,25 +276,21 @@ func (s *selection) saveDecision(ctx context.Context, key string, c *candidate, 
 		return err
 	}
 	add := jobrecord.Checkpoints{Steps: map[string]json.RawMessage{key: data}, Finished: []jobrecord.Checkpoint{event}}
-	if c.source == sourceJob && !s.isOutcomeSettled(c.name) {
-		c.outcome.Reopened = s.reopened
-		_, outcomeKey := s.lookUpOutcome(c.name)
-		if add.Steps[outcomeKey], err = json.Marshal(c.outcome); err != nil {
+	if c.source == sourceJob && !s.outcomes.isSettled(c.name) {
+		key, data, err := s.outcomes.encode(c.name, c.outcome)
+		if err != nil {
 			return err
 		}
+		add.Steps[key] = data
 	}
 	// A write to a page does not check the record, so two runs could take different values.
-	if err := s.claimJob(ctx); err != nil {
+	if err := s.writer.claimJob(ctx); err != nil {
 		return err
 	}
-	if err := s.saveCheckpoints(ctx, add); err != nil || c.source != sourcePush {
+	if err := s.writer.saveCheckpoints(ctx, add); err != nil || c.source != sourcePush {
 		return err
 	}
-	if err := s.lockRecord(context.WithoutCancel(ctx)); err != nil {
-		return err
-	}
-	defer s.unlockRecord()
-	s.received = jobrecord.WithEntry(s.received, c.key(), c.decision.Received)
+	s.writer.markReceived(c.key(), c.decision.Received)
 	return nil
 }
 
@@ -302,11 +298,11 @@ func (s *selection) saveDecision(ctx context.Context, key string, c *candidate, 
 func (s *selection) chooseTimerName(ctx context.Context) string {
 	last := s.loaded.Notes.Wait
 	hasWoken := last.Type == jobrecord.TypeAny && last.Timer == s.begin.Timer // It is this run's message, so it is not stored.
-	savesWrites := slices.ContainsFunc(s.wait.Jobs, func(id string) bool { return s.awaited[id].timer == last.Timer })
+	savesWrites := slices.ContainsFunc(s.wait.Jobs, func(id string) bool { return s.outcomes.listed[id].timer == last.Timer })
 	if hasWoken && savesWrites && s.records.MayReuseTimer(ctx, s.timerDue) {
 		return last.Timer
 	}
-	return s.newTimerName()
+	return s.waits.newTimerName()
 }
 
 // suspendForCases suspends the run. It returns ErrEnded if one of the jobs has just ended.
@@ -317,11 +313,11 @@ func (s *selection) suspendForCases(ctx context.Context) error {
 		w.Until = poll
 	}
 	for _, id := range s.wait.Jobs {
-		shortenForStopping(&w, s.awaited[id].stopsBy, now)
+		shortenForStopping(&w, s.outcomes.listed[id].stopsBy, now)
 	}
 	err := flight.ForEach(jobstore.RequestsPerJob, len(s.wait.Jobs), func(i int) error {
 		id := s.wait.Jobs[i]
-		if s.awaited[id].timer == w.Timer {
+		if s.outcomes.listed[id].timer == w.Timer {
 			return nil
 		}
 		_, err := s.records.Update(ctx, id, jobrecord.Await{Waiter: wire.JobKey(s.id), Timer: w.Timer})

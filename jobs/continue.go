@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"reflect"
-	"slices"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/encoding/codec"
@@ -63,17 +61,14 @@ func Continue(ctx context.Context, m cluster.Message) error {
 			err = fmt.Errorf("the job is of kind %s, not %.200s: use Start for another kind", r.begin.Kind, m.Kind())
 		}
 		if err != nil {
-			return r.stop(cluster.Permanent(describeWait(jobrecord.TypeContinue, "", err)))
+			return r.control.stop(cluster.Permanent(describeWait(jobrecord.TypeContinue, "", err)))
 		}
 		r.warnOfDroppedFields(m)
-		r.recordLock <- struct{}{}
-		usage := r.measureUsage()
-		r.unlockRecord()
 		return r.suspend(jobrecord.Continue{
 			Body:        body,
-			Usage:       usage,
-			Children:    r.deferred.listAllChildren(),
-			Uncollected: r.lacksOutcomes(),
+			Usage:       r.writer.measureUsage(),
+			Children:    r.checkpoints.listAllChildren(),
+			Uncollected: r.outcomes.lacksOutcomes(),
 		})
 	})
 }
@@ -98,17 +93,6 @@ func (r *run) warnOfDroppedFields(m cluster.Message) {
 	}
 }
 
-// lacksOutcomes reports whether this round has started or awaited a job whose outcome it has not collected.
-func (r *run) lacksOutcomes() bool {
-	ids := slices.Concat(r.loaded.Flow.Any.Jobs, slices.Collect(maps.Keys(r.awaited)))
-	for _, c := range r.deferred.listAllChildren() {
-		if c.Type != jobrecord.TypeContinue {
-			ids = append(ids, c.Name)
-		}
-	}
-	return slices.ContainsFunc(ids, func(id string) bool { return !r.isOutcomeSettled(id) })
-}
-
 // encodeInput returns the input of a later round, as a record holds it.
 func (s *store) encodeInput(m cluster.Message) (*jobrecord.Body, error) {
 	raw, err := s.sender().EncodeMessage(m)
@@ -122,9 +106,11 @@ func (s *store) encodeInput(m cluster.Message) (*jobrecord.Body, error) {
 	return jobrecord.NewBody(raw.ContentType, raw.Data), nil
 }
 
-// measureUsage describes the round that the run may end. The caller must hold the record's lock.
-func (r *run) measureUsage() jobrecord.Usage {
-	return jobrecord.Usage{Pages: len(r.pages), Taken: r.taken, Skipped: listSkipped(r.job, r.pages)}
+// measureUsage describes the round that the run may end.
+func (w *recordWriter) measureUsage() jobrecord.Usage {
+	w.lock()
+	defer w.unlock()
+	return jobrecord.Usage{Pages: len(w.pages), Taken: w.taken, Skipped: listSkipped(w.job, w.pages)}
 }
 
 // listSkipped returns the entries of the timeline for the pushed values that the current round has skipped.

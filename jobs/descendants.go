@@ -145,12 +145,9 @@ func (s *store) readChild(ctx context.Context, c childRef) (record, error) {
 func (r *run) adoptChild(e *jobrecord.Start) {
 	lineage := r.loaded.Lineage()
 	e.Parent = r.id
-	e.ParentIncarnation = r.identity()
+	e.ParentIncarnation = r.identity
 	e.ParentRound = r.loaded.Life.Continuations
-	e.IsListed = r.deferred.hasChild(e.ID)
+	e.IsListed = r.checkpoints.hasChild(e.ID)
 	e.ReplacesFailed = e.ReplacesFailed && (!e.IsListed || r.steps.isAnyRunning()) // Otherwise, the handler is only resuming.
 	e.Ancestors = lineage[:min(len(lineage), jobrecord.MaxAncestors)]
 }
-
-// identity is jobrecord.Record.Identity for a job whose record may not be stored yet.
-func (r *run) identity() string { return cmp.Or(r.loaded.Life.Identity, r.incarnation) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/catga/catga-go/internal/encoding/exactjson"
 	"github.com/catga/catga-go/internal/job/jobrecord"
@@ -19,25 +20,22 @@ import (
 // [cluster.Config.Log]. It never fails the job.
 func Progress(ctx context.Context, v any) {
 	r, _ := ctx.Value(runKey{}).(*run)
-	if r == nil || r.undo.currentPhase() == phaseReplay {
+	if r == nil || r.control.currentPhase() == phaseReplay {
 		return
 	}
 	data, err := exactjson.Marshal(v, r.warnSkipped)
 	if err != nil {
-		r.warnProgressDropped(err)
+		r.writer.warnProgressDropped(err)
 		return
 	}
-	r.replay.mu.Lock()
-	defer r.replay.mu.Unlock()
-	if len(r.replay.ahead) > 0 {
-		r.replay.held = &data
-	} else {
-		r.progress.Store(&data)
-	}
+	r.progress.set(data)
 }
 
-// replayTracker holds back the progress of a handler until it has caught up with earlier runs.
-type replayTracker struct {
+// progressTracker holds the progress of a handler until it is stored. It releases none before the handler has caught up
+// with earlier runs, so the progress of a job never returns to an earlier stage.
+type progressTracker struct {
+	unstored atomic.Pointer[[]byte] // the latest progress that was released
+
 	mu    sync.Mutex
 	ahead []stage // the last step and the last wait of earlier runs, unless the handler has passed them
 	held  *[]byte // the latest progress since the last stage that it has passed
@@ -50,7 +48,7 @@ type stage struct {
 }
 
 // load finds out how far earlier runs have got. It must be called before the handler starts.
-func (t *replayTracker) load(j *record, finished []jobrecord.Checkpoint) {
+func (t *progressTracker) load(j *record, finished []jobrecord.Checkpoint) {
 	if len(j.Progress) == 0 {
 		return
 	}
@@ -73,20 +71,36 @@ func (t *replayTracker) load(j *record, finished []jobrecord.Checkpoint) {
 }
 
 // pass notes that the handler has got the outcome of a stage.
-func (t *replayTracker) pass(typ jobrecord.CheckpointType, keys ...string) {
+func (t *progressTracker) pass(typ jobrecord.CheckpointType, keys ...string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.held = nil
 	t.ahead = slices.DeleteFunc(t.ahead, func(s stage) bool { return s.t == typ && slices.Contains(keys, s.key) })
 }
 
-// catchUp ends the replay because the handler does something new. A new version of it may never pass the stored stages.
-func (r *run) catchUp() {
-	r.replay.mu.Lock()
-	defer r.replay.mu.Unlock()
-	if r.replay.held != nil {
-		r.progress.Store(r.replay.held)
+func (t *progressTracker) set(data []byte) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.ahead) > 0 {
+		t.held = &data
+	} else {
+		t.unstored.Store(&data)
 	}
-	r.replay.held = nil
-	r.replay.ahead = nil
 }
+
+// catchUp ends the replay because the handler does something new. A new version of it may never pass the stored stages.
+func (t *progressTracker) catchUp() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.held != nil {
+		t.unstored.Store(t.held)
+	}
+	t.held = nil
+	t.ahead = nil
+}
+
+// pending returns the progress that the next write has to store, or nil.
+func (t *progressTracker) pending() *[]byte { return t.unstored.Load() }
+
+// markStored takes a result of pending. A later progress stays pending.
+func (t *progressTracker) markStored(data *[]byte) { t.unstored.CompareAndSwap(data, nil) }

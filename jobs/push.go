@@ -242,14 +242,14 @@ func (p *push) readMarker(ctx context.Context, j *record) (marker pushMarker, re
 }
 
 // renewSlots keeps the values that a job has not received for as long as its next record, and adds that to save.
-func (r *run) renewSlots(ctx context.Context, next *record, save *jobrecord.Save) error {
-	now := r.now()
+func (w *recordWriter) renewSlots(ctx context.Context, next *record, save *jobrecord.Save) error {
+	now := w.now()
 	if next.Flow.CountPending() == 0 || next.Flow.PushesExpire.After(now.Add(next.TTL(now))) {
 		return nil
 	}
-	ttl := r.records.SlotTTL(next)
+	ttl := w.records.SlotTTL(next)
 	save.PushesExpire = now.Add(ttl).UTC()
-	return r.records.RenewSlots(ctx, next, ttl)
+	return w.records.RenewSlots(ctx, next, ttl)
 }
 
 // warnOfUnreceived logs the values and signals that a job which has just ended will never receive. A cancellation is meant

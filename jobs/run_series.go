@@ -20,7 +20,7 @@ import (
 func (r *run) takeTurn(ctx context.Context) (*jobrecord.Body, error) {
 	ctx, done := joblink.WaitForNATS(ctx)
 	defer done()
-	if err := r.claimJob(ctx); err != nil {
+	if err := r.writer.claimJob(ctx); err != nil {
 		return nil, err
 	}
 	if r.loaded.IsUndoing() { // It has had its turn, and must not yield before its undos have run.
@@ -32,7 +32,7 @@ func (r *run) takeTurn(ctx context.Context) (*jobrecord.Body, error) {
 		case errors.Is(err, jobrecord.ErrIDInUse), errors.Is(err, jobrecord.ErrUndoFailed):
 			return nil, cluster.Permanent(fmt.Errorf("jobs: %w", err))
 		case err == nil && body != nil:
-			return body, r.save(ctx, jobrecord.Save{Body: body})
+			return body, r.writer.save(ctx, jobrecord.Save{Body: body})
 		case !errors.Is(err, jobstore.ErrConflict):
 			return body, err
 		}
@@ -91,7 +91,7 @@ func (r *run) tryTurn(ctx context.Context) (*jobrecord.Body, error) {
 		r.retainForFailedRun(&p, &predecessor)
 		runs.Current = runs.Next
 		runs.Next = jobrecord.SeriesRun{}
-		r.finishedJobWait = true
+		r.waits.passJobWait()
 	}
 	// The current run writes too. If it is a replayed dead letter, the next run may be about to replace it.
 	return cmp.Or(runs.Current.Body, r.loaded.Notes.Body).AsBody(), r.records.Write(ctx, &p)

@@ -21,22 +21,23 @@ import (
 const stopPollInterval = 5 * time.Second
 
 // lingerIfCanceled holds the lease of a canceled job until ctx is done or the timeout of the handler has passed.
-func (r *run) lingerIfCanceled(ctx, handlerCtx context.Context) {
+func (w *recordWriter) lingerIfCanceled(ctx, handlerCtx context.Context) {
 	if ctx.Err() != nil {
 		return
 	}
 	// A run that has the lease usually returns before it needs another write.
-	if j := r.currentRecord(); j.State != jobrecord.Canceled || j.Run == r.token && !natsio.Sleep(ctx, markRunningDelay) {
+	if j := w.currentRecord(); j.State != jobrecord.Canceled || j.Run == w.begin.Run && !natsio.Sleep(ctx, markRunningDelay) {
 		return
 	}
-	e := jobrecord.Linger{Run: r.token, Incarnation: r.incarnation, Node: r.begin.Node, NodeIncarnation: r.begin.NodeIncarnation}
+	b := w.begin
+	e := jobrecord.Linger{Run: b.Run, Incarnation: b.NewIncarnation, Node: b.Node, NodeIncarnation: b.NodeIncarnation}
 	for {
 		e.For = jobrecord.StopLease
 		if deadline, ok := handlerCtx.Deadline(); ok {
 			e.For = min(e.For, time.Until(deadline))
 		}
 		pause := heartbeatInterval
-		if _, err := r.records.Update(ctx, r.id, e); err != nil {
+		if _, err := w.records.Update(ctx, w.begin.ID, e); err != nil {
 			pause = progressInterval
 		} else if e.For < jobrecord.StopLease {
 			return
@@ -47,12 +48,12 @@ func (r *run) lingerIfCanceled(ctx, handlerCtx context.Context) {
 	}
 }
 
-// releaseCanceled stores that the handler of a canceled job has returned. The caller must hold the record's lock.
-func (r *run) releaseCanceled(ctx context.Context) {
-	e := jobrecord.Release{Run: r.token, Incarnation: r.incarnation, Unlisted: r.deferred.hasUnstoredChildren()}
-	c, err := r.records.Update(ctx, r.id, e)
-	if err == nil && r.begin.IsOnlyMessage() { // After an error, the lease expires.
-		r.acknowledgeCanceled(ctx, &c.After)
+// releaseCanceled stores that the handler of a canceled job has returned. The caller must hold the lock.
+func (w *recordWriter) releaseCanceled(ctx context.Context) {
+	e := jobrecord.Release{Run: w.begin.Run, Incarnation: w.begin.NewIncarnation, Unlisted: w.checkpoints.hasUnstoredChildren()}
+	c, err := w.records.Update(ctx, w.begin.ID, e)
+	if err == nil && w.begin.IsOnlyMessage() { // After an error, the lease expires.
+		w.acknowledgeCanceled(ctx, &c.After)
 	}
 }
 
@@ -83,7 +84,7 @@ func (r *run) awaitDescendants(ctx context.Context) error {
 	ctx, done := joblink.WaitForNATS(ctx)
 	defer done()
 	for {
-		busy, err := r.cancelDescendants(ctx, r.currentRecord(), r.deferred.listAllChildren())
+		busy, err := r.cancelDescendants(ctx, r.writer.currentRecord(), r.checkpoints.listAllChildren())
 		// The caller of CancelWithChildren has been told about descendants that cannot be reached.
 		if err := outcome.Ignore(err, errTooDeep, natsio.ErrDenied); err != nil {
 			return fmt.Errorf("jobs: cancel the children of %.200s: %w", r.id, err)
@@ -97,7 +98,7 @@ func (r *run) awaitDescendants(ctx context.Context) error {
 		}
 		w, err := r.enterJobWait(ctx, []string{busy.ids[rand.IntN(len(busy.ids))]})
 		if err == nil {
-			r.stopped.Store(new(error(&suspension{jobrecord.Suspend{Wait: w}}))) // Unlike suspend, this applies to undos.
+			r.control.suspendUndos(&suspension{jobrecord.Suspend{Wait: w}})
 			return errSuspended
 		}
 		if !errors.Is(err, ErrEnded) {

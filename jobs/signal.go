@@ -44,7 +44,7 @@ func AwaitSignal[T any](ctx context.Context, name string, timeout time.Duration)
 // awaitSignal returns nil once decode has accepted the value of a signal.
 func (r *run) awaitSignal(ctx context.Context, key string, timeout time.Duration, t reflect.Type, decode func([]byte) error) error {
 	for {
-		s, arrived := r.currentRecord().Notes.Signals[key]
+		s, arrived := r.writer.currentRecord().Notes.Signals[key]
 		if s.TimedOut {
 			r.traceWaitEnd(ctx, jobrecord.TypeSignal, key, outcomeTimeout)
 			return ErrTimeout
@@ -54,15 +54,15 @@ func (r *run) awaitSignal(ctx context.Context, key string, timeout time.Duration
 			mismatch = describeMismatch(decode(s.Value))
 		}
 		var err error
-		switch w := r.planSignalWait(key, timeout); {
+		switch w := r.waits.planSignalWait(key, timeout, r.now()); {
 		case mismatch != s.Mismatch:
 			err = r.judgeSignal(ctx, key, s, mismatch)
 		case arrived && mismatch == "":
 			r.traceWaitEnd(ctx, jobrecord.TypeSignal, key, outcomeReceived)
-			return r.takeSignal(ctx, key)
-		case r.undo.refuseForward() != nil:
-			return r.undo.refuseForward()
-		case w.Until.After(r.now()) && !r.hasRunOut(w):
+			return r.writer.takeSignal(ctx, key)
+		case r.control.refuseForward() != nil:
+			return r.control.refuseForward()
+		case w.Until.After(r.now()) && !r.waits.hasRunOut(w):
 			w.Shape = jsonshape.Describe(t)
 			e := jobrecord.Suspend{Wait: w}
 			if arrived {
@@ -70,10 +70,10 @@ func (r *run) awaitSignal(ctx context.Context, key string, timeout time.Duration
 			}
 			return r.suspend(e)
 		default:
-			err = r.save(ctx, jobrecord.Save{Then: jobrecord.TimeOut{Key: key}})
+			err = r.writer.save(ctx, jobrecord.Save{Then: jobrecord.TimeOut{Key: key}})
 		}
 		if err != nil {
-			return r.stopUnlessCanceled(err)
+			return r.control.stopUnlessCanceled(err)
 		}
 	}
 }
@@ -85,29 +85,13 @@ func describeMismatch(err error) string {
 	return jobrecord.Truncate(err.Error(), maxNoteBytes)
 }
 
-// planSignalWait is planWait for a signal. A wait that a value of the wrong type has interrupted keeps its deadline.
-func (r *run) planSignalWait(key string, timeout time.Duration) jobrecord.Wait {
-	w := r.planWait(jobrecord.TypeSignal, key, timeout)
-	if begun := r.loaded.Notes.Wait; begun.Type == jobrecord.TypeSignal && begun.Name == key {
-		w.Since = begun.Since
-		w.Until = begun.Until
-	}
-	return w
-}
-
-// hasRunOut reports whether the timer of a wait has started this run because it was due, and not because it was fired.
-func (r *run) hasRunOut(w jobrecord.Wait) bool {
-	begun := r.loaded.Notes.Wait
-	return r.waitOver && r.loaded.IsSuspended() && begun.Type == w.Type && begun.Name == w.Name
-}
-
 // judgeSignal stores whether the handler can decode the value of a signal. mismatch is empty if it can.
 func (r *run) judgeSignal(ctx context.Context, key string, s jobrecord.SignalOutcome, mismatch string) error {
 	if mismatch != "" {
 		r.node.Config().Log.Warn("the value of a signal does not match the type that the handler expects; the job waits for another one",
 			"id", r.id, "kind", r.begin.Kind, "signal", key, "err", mismatch)
 	}
-	return r.save(ctx, jobrecord.Save{Then: jobrecord.Judge{Key: key, Digest: s.Digest, Mismatch: mismatch}})
+	return r.writer.save(ctx, jobrecord.Save{Then: jobrecord.Judge{Key: key, Digest: s.Digest, Mismatch: mismatch}})
 }
 
 // Signal sends a value to a job, from any node. If it returns nil, [AwaitSignal] with the same name returns that value,

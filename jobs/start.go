@@ -189,13 +189,13 @@ func (s *store) prepareStart(ctx context.Context, req *startRequest) (*preparedS
 	e := req.event
 	parent := currentRun(ctx, s.node)
 	if o, awaited, _ := parent.findOutcome(e.ID); awaited {
-		return nil, parent.checkAwaitedID(e, o)
+		return nil, parent.outcomes.checkAwaitedID(e, o)
 	}
 	switch {
 	case parent == nil:
-	case parent.undo.currentPhase() == phaseReplay && parent.deferred.hasChild(e.ID):
+	case parent.control.currentPhase() == phaseReplay && parent.checkpoints.hasChild(e.ID):
 		return nil, jobrecord.ErrExists
-	case parent.undo.currentPhase() == phaseExecute:
+	case parent.control.currentPhase() == phaseExecute:
 		parent = nil // A job that an undo starts must not be canceled with the children.
 	default:
 		if err := parent.prepareChild(ctx); err != nil {
@@ -220,7 +220,7 @@ func (s *store) prepareStart(ctx context.Context, req *startRequest) (*preparedS
 func (p *preparedStart) finish(j record, result error) error {
 	p.endSend(outcome.Ignore(result, jobrecord.ErrExists)) // For tracing, the send has not failed.
 	if p.parent != nil && (errors.Is(result, cluster.ErrUnknown) || j.IsChildOf(p.event.Parent, p.event.ParentIncarnation)) {
-		p.parent.addChild(p.event.ID)
+		p.parent.checkpoints.addChild(p.event.ID, p.parent.now())
 	}
 	return result
 }

@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/catga/catga-go/cluster"
@@ -88,16 +87,4 @@ func (s *store) retireJob(ctx context.Context, last *record, parent string) (let
 		return 0, err
 	}
 	return s.findDeadLetter(ctx, last)
-}
-
-// checkAwaitedID returns the result of starting an ID whose outcome the handler has stored. Such a start never runs anything:
-// the child may have expired, and must not run again whenever its parent resumes.
-func (r *run) checkAwaitedID(e jobrecord.Start, o jobOutcome) error {
-	isNewRound := r.loaded.Life.Continuations > 0 && !r.deferred.hasChild(e.ID)
-	wantsNewJob := isNewRound || e.ReplacesFailed && o.State != jobrecord.Done
-	if _, followsWait := r.passedJobs.Load(e.ID); followsWait && wantsNewJob {
-		return cluster.Permanent(outcome.Conflict(errors.New(
-			"the handler has already awaited a job with this ID, and would see its outcome again: use a new ID, or call Continue first")))
-	}
-	return jobrecord.ErrExists
 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/outcome"
@@ -31,8 +32,12 @@ import (
 // It is the default number of retries, so with that or a lower one, only the last attempt executes those steps again.
 const maxStuckAttempts = 10
 
-// failureTracker tracks the failures of steps and waits in one run.
+// failureTracker decides which failures of steps and waits later runs see again. The entries for those are deferred
+// before the handler continues. It is safe for concurrent use.
 type failureTracker struct {
+	checkpoints *checkpointSet
+	exhausted   atomic.Pointer[jobrecord.Try] // the step of TryStep that has given up, until the handler proceeds
+
 	mu      sync.Mutex
 	logs    map[string]*failureLog
 	seen    []seenFailure
@@ -115,9 +120,9 @@ func (t *failureTracker) dropPending(key string) {
 	t.pending = len(rest)
 }
 
-// replayFailure returns the error that an earlier run got from this call of a step, or nil.
-func (r *run) replayFailure(key string) error {
-	t := &r.failures
+// replay returns the error that an earlier run got from this call of a step, or nil.
+func (t *failureTracker) replay(key string) error {
+	t.exhausted.Store(nil)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	log := t.logs[key]
@@ -134,73 +139,92 @@ func (r *run) replayFailure(key string) error {
 	return e
 }
 
-// keepFailures is called when the handler continues with the step with the given key, or with anything else if that is empty.
+// keep is called when the handler continues with the step with the given key, or with anything else if that is empty.
 // It reports whether failures have to be stored before this has an effect.
-func (r *run) keepFailures(key string) bool {
-	r.exhausted.Store(nil)
-	t := &r.failures
+func (t *failureTracker) keep(key string) bool {
+	t.exhausted.Store(nil)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	pending := t.seen[len(t.seen)-t.pending:]
 	if key != "" && !slices.ContainsFunc(pending, func(f seenFailure) bool { return f.key != key }) {
-		return t.unsaved && r.deferred.hasSteps() // The handler only tries the same step again.
+		return t.unsaved && t.checkpoints.hasDeferredSteps() // The handler only tries the same step again.
 	}
 	for _, f := range pending {
 		e := newStoredError(f.err)
 		if f.times > 1 {
 			e.Times = f.times
 		}
-		r.appendToLog(f.key, e)
+		t.appendToLog(f.key, e)
 		t.unsaved = true
 	}
 	t.pending = 0
-	return t.unsaved && r.deferred.hasSteps()
+	return t.unsaved && t.checkpoints.hasDeferredSteps()
 }
 
-// reachWait is keepFailures for a wait, which has no effect before the next write.
-func (r *run) reachWait() {
-	r.keepFailures("")
-	r.failures.mu.Lock()
-	defer r.failures.mu.Unlock()
-	r.failures.waits++
+// reachWait is keep for a wait, which has no effect before the next write.
+func (t *failureTracker) reachWait() {
+	t.keep("")
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.waits++
 }
 
 // appendToLog adds an entry to the next write of the run. The caller must hold the tracker's lock.
-func (r *run) appendToLog(key string, e *storedError) {
-	log := r.failures.logOf(key)
+func (t *failureTracker) appendToLog(key string, e *storedError) {
+	log := t.logOf(key)
 	log.entries++
 	data, _ := json.Marshal(e) // It holds only strings and valid JSON.
-	r.deferred.addStep(failureKey(key, log.entries), data)
+	t.checkpoints.deferStep(failureKey(key, log.entries), data)
 }
 
-// reviewFailures forgets the kept failures that the handler turns out not to have dealt with, given the error that it
-// has returned.
-func (r *run) reviewFailures(err error, forGood, interrupted bool) {
-	t := &r.failures
+// forgetUnhandled forgets the kept failures that the handler turns out not to have dealt with, and returns them. See
+// selectForgotten.
+func (t *failureTracker) forgetUnhandled(err error, noOtherCause bool) (forgotten []seenFailure, isCertain bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	kept := t.seen[:len(t.seen)-t.pending]
-	if len(kept) == 0 || isRejection(err) {
-		return
-	}
-	if r.undo.armed.Load() && forGood {
-		return // The replay for the undos has to take the same branches.
-	}
-	isStuck := r.begin.Attempt > 1 && !r.steps.progressed.Load() && !interrupted && outcome.AsSnoozed(err) == nil
-	isLastChance := r.begin.Attempt == r.retries || r.begin.Attempt%maxStuckAttempts == 0
-	forgotten, isCertain := selectForgotten(kept, t.seen[len(kept):], err, isStuck && isLastChance)
+	forgotten, isCertain = selectForgotten(kept, t.seen[len(kept):], err, noOtherCause)
+
 	var keys []string
 	for _, f := range forgotten {
 		keys = append(keys, f.key)
 	}
 	slices.Sort(keys)
 	for _, key := range slices.Compact(keys) {
-		r.appendToLog(key, nil)
+		t.appendToLog(key, nil)
 	}
-	if len(forgotten) > 0 && !isCertain {
-		r.node.Config().Log.Warn("a job handler went on after a step had failed, and the step will run again because the "+
-			"attempt has failed: return the step's error wrapped with %w, or use jobs.TryStep, whose last failure is final",
-			"id", r.id, "kind", r.begin.Kind, "step", jobrecord.Truncate(forgotten[0].key, 200), risk.Attr())
+	return forgotten, isCertain
+}
+
+// markExhausted notes that the handler gets the last failure of a step of TryStep.
+func (t *failureTracker) markExhausted(try jobrecord.Try) { t.exhausted.Store(&try) }
+
+// reopenExhausted lets a retry of the job execute a step again whose last failure the handler has returned as err.
+func (t *failureTracker) reopenExhausted(err error) {
+	try := t.exhausted.Load()
+	if try != nil && (errors.Is(err, ErrStepFailed) || strings.Contains(err.Error(), ErrStepFailed.Error())) {
+		t.checkpoints.deferStep(returnedKey(*try), trueValue())
+	}
+}
+
+// reviewFailures settles which failures the next run sees again, given the error that the handler has returned.
+func (r *run) reviewFailures(err error, forGood, interrupted bool) {
+	if r.undo.armed.Load() && forGood {
+		return // The job cannot be retried, and the replay for its undos has to take the same branches.
+	}
+
+	if !isRejection(err) {
+		isStuck := r.begin.Attempt > 1 && !r.steps.progressed.Load() && !interrupted && outcome.AsSnoozed(err) == nil
+		isLastChance := r.begin.Attempt == r.retries || r.begin.Attempt%maxStuckAttempts == 0
+		forgotten, isCertain := r.failures.forgetUnhandled(err, isStuck && isLastChance)
+		if len(forgotten) > 0 && !isCertain {
+			r.node.Config().Log.Warn("a job handler went on after a step had failed, and the step will run again because the "+
+				"attempt has failed: return the step's error wrapped with %w, or use jobs.TryStep, whose last failure is final",
+				"id", r.id, "kind", r.begin.Kind, "step", jobrecord.Truncate(forgotten[0].key, 200), risk.Attr())
+		}
+	}
+	if forGood {
+		r.failures.reopenExhausted(err)
 	}
 }
 

@@ -49,8 +49,8 @@ var jobBugs = []bug{
 	},
 	{
 		name: "step-forgotten", feature: "workflows", features: "only,start,any,step,sleep",
-		under: "jobs", function: "stepTracker.lookUp",
-		new: `if $on && key == "0" && len(t.results) > 1 { return nil, false }`,
+		under: "jobs", function: "checkpointSet.lookUp",
+		new: `if $on && key == "0" && len(s.results) > 1 { return nil, false }`,
 	},
 	{
 		name: "timer-not-fired", feature: "workflows", features: "only,start,any,await-signal,signal",
@@ -103,7 +103,7 @@ var flowBugs = []bug{
 	{
 		name: "oldest-undo-first", feature: "undos", features: "only,start,any,undo,step,reject",
 		under: "jobs", function: "run.runUndos",
-		old: "r.undo.phase.Store(int32(phaseExecute))", new: "if $on { slices.Reverse(undos) }; $0",
+		old: "r.control.enterPhase(phaseExecute)", new: "if $on { slices.Reverse(undos) }; $0",
 	},
 	{
 		name: "cancel-skips-undos", feature: "undos", features: "only,start,any,undo,sleep,cancel",
