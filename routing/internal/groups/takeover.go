@@ -26,10 +26,10 @@ const cautiousPeriod = 2 * time.Second
 // recovering is what a new dispatcher needs until it has caught up with its predecessor.
 type recovering struct {
 	reports       map[request.Node]report
-	handedOver    []groupstate.Run // results that are not in the queues; see handover.go
-	lastStarted   uint64           // the last event that may have started before the takeover
-	goneAtStart   uint64           // bounds.Gone at the takeover
-	lastAtStart   uint64           // bounds.Last at the takeover
+	handovers     handovers
+	lastStarted   uint64 // the last event that may have started before the takeover
+	goneAtStart   uint64 // bounds.Gone at the takeover
+	lastAtStart   uint64 // bounds.Last at the takeover
 	afterCrash    bool
 	caughtUp      bool
 	cautiousUntil time.Time
@@ -225,6 +225,19 @@ func (d *dispatcher) openSource() (err error) {
 	return err
 }
 
+// acceptHandover takes the results of a leaving worker.
+func (d *dispatcher) acceptHandover(runs []groupstate.Run) {
+	for _, r := range runs {
+		if !d.handovers.accept(r, d.saved, d.caughtUp) {
+			continue
+		}
+		d.dirty = true
+		if d.saved.Positions[r.Kind].Active {
+			d.lastStarted = max(d.lastStarted, min(r.Seq, d.lastAtStart))
+		}
+	}
+}
+
 // finishTakeover begins normal operation, once all events that the predecessor may have started have been read.
 func (d *dispatcher) finishTakeover() {
 	d.caughtUp, d.dirty, d.cursor = true, true, max(d.cursor, d.lastStarted)
@@ -245,6 +258,49 @@ func (d *dispatcher) finishTakeover() {
 	}
 	d.reports = nil
 	d.rescheduleAll()
+}
+
+// dequeueHandovers applies the results that were handed over during the takeover to the queues, and returns their fencing
+// tokens. No key may be running, and the caller must rebuild the heaps.
+func (d *dispatcher) dequeueHandovers() (fences map[uint64]bool) {
+	fences = map[uint64]bool{}
+	for _, s := range d.subs {
+		for _, r := range d.handovers.take(s.kind) {
+			d.dequeueResult(s, r)
+			fences[r.Fence] = true
+		}
+	}
+	return fences
+}
+
+// dequeueResult is [groupstate.Checkpoint.Apply] for the queues of a subscription.
+func (d *dispatcher) dequeueResult(s *subscription, r groupstate.Run) {
+	d.extendHorizon(s, min(r.Seq, d.cursor))
+	k := d.keyFor(s, r.Key, r.Seq)
+	i := slices.IndexFunc(k.lines, func(l *line) bool { return l.sub == s })
+	if i < 0 {
+		return
+	}
+
+	l := k.lines[i]
+	n := countUpTo(l.entries, r.Seq)
+	if n == 0 || l.entries[n-1].stored > r.Time { // NATS may have lost the event and reused its sequence.
+		return
+	}
+
+	isRetried := !r.Done && l.entries[n-1].seq == r.Seq
+	if isRetried {
+		n--
+	}
+	for _, e := range l.entries[:n] {
+		d.acknowledge(e.seq)
+	}
+	if n > 0 {
+		d.removeEntries(k, l, 0, n)
+	}
+	if isRetried && r.Compare(l.Attempts) > 0 {
+		l.Attempts = r.Attempts
+	}
 }
 
 // awaitRun blocks the key of an event that a predecessor has started until its handler returns. The result does not
