@@ -16,7 +16,7 @@ func TestNothingIsOpenedAfterClose(t *testing.T) {
 	if err := errors.Join(n.Join(t.Context()), n.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.prepareIncarnation(t.Context(), "token", MailKeep); !errors.Is(err, ErrClosed) {
+	if err := n.prepareIncarnation(t.Context(), "token"); !errors.Is(err, ErrClosed) {
 		t.Errorf("it is prepared for messages: %v", err)
 	}
 	if err := n.router.Check(t.Context()); !errors.Is(err, ErrClosed) {

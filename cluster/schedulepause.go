@@ -1,11 +1,6 @@
 package cluster
 
-import (
-	"context"
-	"errors"
-
-	"github.com/catga/catga-go/internal/wire"
-)
+import "context"
 
 // PauseSchedule skips the ticks of one schedule until [Node.ResumeSchedule]. The pause is stored in NATS, and outlasts any
 // call of [Node.Schedule], even one that changes the schedule or has [RunOnStart]. [Node.Unschedule] ends it.
@@ -16,29 +11,14 @@ import (
 // NATS keeps storing an empty message for each tick, which the nodes discard. While no node is running, those messages count
 // as waiting.
 //
-// PauseSchedule fails while a member runs a release of Catga that lacks this method. The error wraps [ErrNoSchedule] if no
-// schedule has that name, or [ErrSchedule] for an @at schedule. A paused schedule cannot be changed into one either.
+// The error wraps [ErrNoSchedule] if no schedule has that name, or [ErrSchedule] for an @at schedule. A paused schedule cannot
+// be changed into one either.
 func (n *Node) PauseSchedule(ctx context.Context, name string) error {
-	return prefixError(n.routerInternals().PauseSchedule(ctx, name, n.listMembersWithoutPauses))
+	return prefixError(n.routerInternals().PauseSchedule(ctx, name))
 }
 
-// ResumeSchedule undoes [Node.PauseSchedule], whichever releases the members run. An @every interval restarts. It returns nil
-// if the schedule is not paused, and the error wraps [ErrNoSchedule] if no schedule has that name.
+// ResumeSchedule undoes [Node.PauseSchedule]. An @every interval restarts. It returns nil if the schedule is not paused, and
+// the error wraps [ErrNoSchedule] if no schedule has that name.
 func (n *Node) ResumeSchedule(ctx context.Context, name string) error {
 	return prefixError(n.routerInternals().ResumeSchedule(ctx, name))
-}
-
-var errMembersUnknown = errors.New("cannot check the releases of the members, because this node has no current member list")
-
-// listMembersWithoutPauses fails without a current view, in which case an empty list would prove nothing.
-func (n *Node) listMembersWithoutPauses() ([]string, error) {
-	select {
-	case <-n.joined:
-	default:
-		return nil, errMembersUnknown
-	}
-	if n.View().Stale {
-		return nil, errMembersUnknown
-	}
-	return nodeInternals{n}.MembersBelow(wire.LevelExpiryAndPauses), nil
 }

@@ -16,7 +16,6 @@ func newMembers(count int, kinds ...string) []cluster.Member {
 
 func TestDoctorAdvisesAnElectionTimeout(t *testing.T) {
 	type servers = map[string]time.Duration
-	old := []cluster.Member{{ID: "without-a-level"}}
 	for _, c := range []struct {
 		timeouts servers
 		members  []cluster.Member
@@ -24,7 +23,6 @@ func TestDoctorAdvisesAnElectionTimeout(t *testing.T) {
 	}{
 		{nil, nil, ""},
 		{servers{"a": time.Second, "b": time.Second}, nil, ""},
-		{servers{"a": 4 * time.Second, "b": 4 * time.Second}, old, ""},
 		{servers{"a": 4 * time.Second, "b": 4 * time.Second}, nil, "CATGA_ELECTION_TIMEOUT=1.5s"},
 		{servers{"a": time.Second}, newMembers(20, "order"), ""},
 		{servers{"a": time.Second}, newMembers(60), ""},
@@ -33,11 +31,9 @@ func TestDoctorAdvisesAnElectionTimeout(t *testing.T) {
 		{servers{"a": 2 * time.Second}, newMembers(150, "order"), "CATGA_ELECTION_TIMEOUT=4s"},
 		{servers{"a": 4 * time.Second}, newMembers(150, "order"), ""},
 		{servers{"a": time.Second, "b": 4 * time.Second}, nil, "a has 1s and b has 4s"},
-		{servers{"a": time.Second, "b": 4 * time.Second}, old, "read old values"},
 	} {
-		isOld := len(c.members) > 0 && c.members[0].ID == old[0].ID
 		var text string
-		if hints := hintAtElectionTimeout(c.timeouts, countConsumingNodes(c.members), isOld); hints != nil {
+		if hints := hintAtElectionTimeout(c.timeouts, countConsumingNodes(c.members)); hints != nil {
 			text = hints[0].Found + hints[0].Why + hints[0].Fix
 		}
 		if !strings.Contains(text, c.want) || (text == "") != (c.want == "") {

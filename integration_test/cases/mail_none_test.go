@@ -13,7 +13,6 @@ import (
 	"github.com/catga/catga-go/clustertest"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
-	"github.com/catga/catga-go/kvregistry"
 )
 
 type circular struct{ Text string }
@@ -152,27 +151,5 @@ func TestEarlyBroadcastWaitsForANodeWithMail(t *testing.T) {
 
 		r.join("cache", cluster.MailKeep)
 		r.handled.Await(t, "cache early")
-	})
-}
-
-func TestNodeKeepsItsMailboxBesideAnOldMember(t *testing.T) {
-	inMailRoom(t, func(t *testing.T, r *mailRoom) {
-		old, err := kvregistry.New(r.sender.Conn(), kvregistry.Config{Cluster: r.sender.Cluster(), Node: "old", Mail: "keep"})
-		r.must(err)
-		defer old.Close()
-		r.must(old.Join(t.Context()))
-
-		cfg := cluster.Config{Cluster: r.sender.Cluster(), Node: "worker", Mail: cluster.MailNone, Log: r.logs.WarnLogger()}
-		worker, err := cluster.New(r.sender.Conn(), cfg)
-		r.must(err)
-		defer worker.Close()
-		r.register(worker)
-		r.must(worker.Join(t.Context()))
-
-		r.logs.Await(t, "keeps its mailbox despite MailNone")
-		r.wantConsumers(1)
-
-		r.must(r.send(cluster.All(), "broadcast"))
-		r.handled.Await(t, "worker broadcast")
 	})
 }
