@@ -36,12 +36,17 @@ func reportStarts(id string, started chan<- string, takes time.Duration, pool *h
 // startReplicated starts a node that takes its consumers for replicated ones, because fake time has no NATS cluster.
 func startReplicated(t *testing.T, nc *nats.Conn, id string, cfg Config) *Queue {
 	t.Helper()
+	return startNode(t, nc, id, cfg, true)
+}
+
+func startNode(t *testing.T, nc *nats.Conn, id string, cfg Config, isReplicated bool) *Queue {
+	t.Helper()
 	store, err := msgstore.Open(t.Context(), nc, msgstore.Config{Cluster: "test", Node: id})
 	if err != nil {
 		t.Fatal(err)
 	}
 	q := New(store, cfg)
-	q.assumesReplicas = true
+	q.assumesReplicas = isReplicated
 	t.Cleanup(func() { _ = q.Close() })
 	if err := errors.Join(q.Prepare(t.Context()), q.Start(t.Context())); err != nil {
 		t.Fatal(err)
