@@ -38,7 +38,7 @@ var transactionBugs = []bug{
 	},
 	{
 		name: "lifetime-halved", feature: "expiry", features: expiryFeatures,
-		under: "internal/inspect/statestores", function: "ExpiryOf",
+		under: "internal/policy/expiry", function: "Of",
 		old: "return m.Time.Add(lifetime)", new: "if $on { lifetime /= 2 }; $0",
 	},
 	{
