@@ -19,8 +19,8 @@ var backlogBugs = []bug{
 	},
 	{
 		name: "suspect-in-overflow", feature: "work queues", program: "paused-through-restarts",
-		under: "routing/internal/queue", function: "puller.divertToOverflow",
-		old: "if delivery.IsSuspect(e.StoredCrashes()) {", new: "if delivery.IsSuspect(e.StoredCrashes()) && !$on {",
+		under: "routing/internal/queue", function: "kindLine.mustDivert",
+		old: "!delivery.IsSuspect(e.StoredCrashes())", new: "$on || $0",
 	},
 	{
 		name: "batch-omits-message", feature: "jobs", features: "only,start,any,backlog",

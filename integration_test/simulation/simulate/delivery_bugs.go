@@ -13,7 +13,7 @@ var deliveryBugs = []bug{
 	},
 	{
 		name: "deadline-not-extended", feature: "work queues", features: "only,send,any,work,nodes",
-		under: "routing/internal/queue", function: "puller.extendDeadlines",
+		under: "routing/internal/queue", function: "puller.resend",
 		new: "if $on { return }",
 	},
 	{

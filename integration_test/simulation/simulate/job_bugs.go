@@ -34,9 +34,9 @@ var jobBugs = []bug{
 	{
 		name: "ack-at-yield", feature: "jobs", features: "only,start,any,nodes,faults,storm,trap,outcome",
 		under: "routing/internal/queue", function: "message.NoteYield",
-		new: `if p, acked := m.puller, make(chan bool, 1); $on {
+		new: `if p, acked := m.consumer.q.findPuller(m.consumer.base, m.consumer.name()), make(chan bool, 1); $on {
 			select {
-			case p.callbacks <- func() { h := p.inFlight[m.Seq]; h.verdict = ack; p.sendAck(h); acked <- true }:
+			case p.background.callbacks <- func() { h := p.inFlight.bySeq[m.Seq]; h.verdict = ack; p.sendAck(h); acked <- true }:
 				<-acked
 			case <-p.done:
 			}

@@ -17,8 +17,8 @@ var shareBugs = []bug{
 	},
 	{
 		name: "first-watcher-takes-all", feature: "pools", features: shareFeatures + ",cluster,latency",
-		under: "routing/internal/queue", function: "puller.sharesIdleQueue",
-		new: "if $on { return false }",
+		under: "routing/internal/queue", function: "puller.measureLoad",
+		old: "p.runner != nil", new: "!$on && $0",
 	},
 	{
 		name: "lane-weight-ignored", feature: "limits", features: shareFeatures,

@@ -17,7 +17,7 @@ func (q *Queue) Recheck(ctx context.Context) error {
 	isSampled := map[string]bool{}
 	for _, p := range q.listPullers() {
 		switch {
-		case p.unanswered.Load() > 0 || p.isRepairing.Load() || p.refusals.check() != nil:
+		case !p.health.isServed() || p.health.findRefusal() != nil:
 			chosen = append(chosen, p)
 		case !isSampled[p.stream]:
 			isSampled[p.stream] = true
@@ -44,9 +44,9 @@ func (q *Queue) listPullers() []*puller {
 func checkPullers(ctx context.Context, pullers []*puller) error {
 	return forEachConcurrently(pullers, func(p *puller) error {
 		_, err := p.fetchInfo(ctx)
-		if err == nil && p.unanswered.Load() > 1 {
+		if err == nil && p.health.isSilent() {
 			err = fmt.Errorf("consumer %s of %s: NATS does not answer pull requests", p.name(), p.stream)
 		}
-		return cmp.Or(err, p.refusals.check())
+		return cmp.Or(err, p.health.findRefusal())
 	})
 }

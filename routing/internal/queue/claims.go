@@ -28,7 +28,7 @@ const (
 )
 
 // collectClaims returns the stream sequences that nodes claim within the given time. A slow release would overwrite the short
-// deadlines of a failover that happens during its wait, so it lets them pass and asks again: see postponeRelease.
+// deadlines of a failover that happens during its wait, so it lets them pass and asks again: see releasePlan.noteRelease.
 func (c *consumer) collectClaims(ctx context.Context, wait time.Duration) (map[uint64]bool, error) {
 	if isFailover := wait <= releaseDelay/claimShare; isFailover {
 		return c.askForClaims(ctx, wait)
@@ -112,24 +112,8 @@ func (c *consumer) claimOwnMessages(ctx context.Context, claimed map[uint64]bool
 		return nil
 	}
 	return p.callOnLoop(ctx, func() {
-		for seq := range p.inFlight {
+		for seq := range p.inFlight.bySeq {
 			claimed[seq] = true
 		}
 	})
-}
-
-// claimMessages answers the question of askForClaims with as many in-flight messages as fit into one reply.
-func (p *puller) claimMessages(question *nats.Msg) {
-	if len(p.inFlight) == 0 {
-		return
-	}
-
-	limit := int(p.q.NC.MaxPayload())
-	var claims []byte
-	for seq := range p.inFlight {
-		if len(claims)+claimBytes <= limit {
-			claims = binary.BigEndian.AppendUint64(claims, seq)
-		}
-	}
-	_ = p.q.NC.Publish(question.Reply, claims) // The touch request that follows makes up for a lost reply.
 }

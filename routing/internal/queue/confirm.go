@@ -1,13 +1,13 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
 	"time"
 
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // An ack is normally published without a reply, and a reconnect or an election can drop it. A leaving node has each ack
@@ -36,60 +36,28 @@ func (q *Queue) CountUnconfirmed() int { return int(q.acks.unconfirmed.Load()) }
 // HasLateAck reports whether the confirmation of an ack in a work queue has taken long enough for a failover.
 func (q *Queue) HasLateAck() bool { return q.acks.hasLateAck.Load() }
 
-// confirmFinalAck keeps an acknowledged message in flight until NATS has stored the ack.
-func (p *puller) confirmFinalAck(h *inFlightMessage) {
-	reply := h.reply
-	began := time.Now()
-	h.isConfirming = true
+// confirmer makes the writes of a puller that Leave waits for. done closes when the puller is idle and none is under way.
+type confirmer struct {
+	background *background
+	tracker    *ackTracker
+	done       chan struct{}
 
-	p.confirmFinished(func(ctx context.Context) error { return p.confirmAck(ctx, reply) }, func(error) {
-		if p.base == msgstore.Work && time.Since(began) > lateAckDelay {
-			p.q.acks.hasLateAck.Store(true)
-		}
-		h.isConfirming = false
-		p.forgetIfSettled(h)
-	})
+	awaited int   // the writes that are under way
+	err     error // the first failure among those of retry
 }
 
-// confirmEarlierAck confirms the last ack from before TrackAcks. It can be hours old, so CountUnconfirmed leaves it out.
-func (p *puller) confirmEarlierAck() {
-	acked := p.lastAck
-	if acked == "" || !p.q.acks.isActive.Load() {
-		return
-	}
-
-	p.unconfirmedAck = ""
-	p.retryUntilConfirmed(func(ctx context.Context) error {
-		err := p.confirmAck(ctx, acked)
-		if err == nil {
-			return nil
-		}
-
-		ctx, cancel := natsio.WithIdleTimeout(ctx)
-		defer cancel()
-		info, infoErr := p.fetchInfo(ctx)
-		if infoErr != nil || info.NumAckPending == 0 { // A consumer that was recreated since the ack never replies.
-			return infoErr
-		}
-		return err
-	}, func(error) {})
-}
-
-// confirmFinished is retryUntilConfirmed for a write that CountUnconfirmed includes until it has succeeded.
-func (p *puller) confirmFinished(write func(context.Context) error, after func(error)) {
-	p.q.acks.unconfirmed.Add(1)
-	p.retryUntilConfirmed(write, func(err error) {
-		if err == nil {
-			p.q.acks.unconfirmed.Add(-1)
-		}
+// run makes a write in the background. Leave waits for it.
+func (c *confirmer) run(write func(context.Context) error, after func(error)) {
+	c.awaited++
+	c.background.run(write, func(err error) {
+		c.awaited--
 		after(err)
 	})
 }
 
-// retryUntilConfirmed repeats a write in the background until it succeeds or the Queue is closed. Leave waits for it.
-func (p *puller) retryUntilConfirmed(write func(context.Context) error, after func(error)) {
-	p.awaitedWrites++
-	p.runInBackground(func(ctx context.Context) error {
+// retry is run for a write that is repeated until it succeeds or the Queue is closed.
+func (c *confirmer) retry(write func(context.Context) error, after func(error)) {
+	c.run(func(ctx context.Context) error {
 		for {
 			err := write(ctx)
 			if err == nil || natsio.IsPermanent(err) || !natsio.Backoff(ctx, confirmRetryDelay) {
@@ -97,9 +65,17 @@ func (p *puller) retryUntilConfirmed(write func(context.Context) error, after fu
 			}
 		}
 	}, func(err error) {
-		p.awaitedWrites--
-		if p.confirmErr == nil {
-			p.confirmErr = err
+		c.err = cmp.Or(c.err, err)
+		after(err)
+	})
+}
+
+// retryCounted is retry for a write that CountUnconfirmed includes until it has succeeded.
+func (c *confirmer) retryCounted(write func(context.Context) error, after func(error)) {
+	c.tracker.unconfirmed.Add(1)
+	c.retry(write, func(err error) {
+		if err == nil {
+			c.tracker.unconfirmed.Add(-1)
 		}
 		after(err)
 	})
@@ -109,7 +85,7 @@ func (p *puller) retryUntilConfirmed(write func(context.Context) error, after fu
 func (q *Queue) awaitConfirmations(pullers []*puller) {
 	for _, p := range pullers {
 		select {
-		case <-p.confirmed:
+		case <-p.confirmer.done:
 		case <-q.handlerCtx.Done():
 			q.cancelPullers()
 		}
@@ -119,7 +95,7 @@ func (q *Queue) awaitConfirmations(pullers []*puller) {
 // joinConfirmErrors must be called after the pullers have exited.
 func joinConfirmErrors(pullers []*puller) (err error) {
 	for _, p := range pullers {
-		err = errors.Join(err, p.confirmErr)
+		err = errors.Join(err, p.confirmer.err)
 	}
 	return err
 }
@@ -134,5 +110,21 @@ func (c *consumer) confirmAck(ctx context.Context, acked string) error {
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
 	_, err := c.q.NC.RequestWithContext(ctx, acked, []byte(ack))
+	return err
+}
+
+// confirmOldAck is confirmAck for an ack that can be hours old. A consumer that was recreated since then never replies.
+func (c *consumer) confirmOldAck(ctx context.Context, acked string) error {
+	err := c.confirmAck(ctx, acked)
+	if err == nil {
+		return nil
+	}
+
+	ctx, cancel := natsio.WithIdleTimeout(ctx)
+	defer cancel()
+	info, infoErr := c.fetchInfo(ctx)
+	if infoErr != nil || info.NumAckPending == 0 {
+		return infoErr
+	}
 	return err
 }

@@ -13,7 +13,7 @@ func TestTimes(t *testing.T) {
 		t.Error("a pull request outlives its node")
 	}
 	// After its NATS server is lost, a node may need 10 s to connect to another one.
-	if ackWait < ticksPerExtension*tickInterval+10*time.Second {
+	if ackWait < extensionInterval+10*time.Second {
 		t.Error("messages run twice although their node lives")
 	}
 }

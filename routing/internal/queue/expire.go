@@ -31,7 +31,7 @@ func (q *Queue) Expire(ctx context.Context, kind string, cutoff time.Time) error
 	return work.drainOrphaned(ctx, 1, func(ctx context.Context, m *message) ackVerdict {
 		if !m.Time.Before(cutoff) { // Not m.Sent: the message may have been retried for days.
 			stop()
-			<-m.puller.leaveCtx.Done() // Wait until pulling has stopped, or the nak would loop.
+			<-m.leaveCtx.Done() // Wait until pulling has stopped, or the nak would loop.
 			return nakAfter(0)
 		}
 		return q.moveToDeadLetters(ctx, m, m.Failures, delivery.ErrExpired)
@@ -77,6 +77,6 @@ func (c *consumer) drainOrphaned(
 	<-p.done
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), natsio.RequestTimeout)
 	defer cancel()
-	_ = c.confirmAck(ctx, p.unconfirmedAck)
+	_ = c.confirmAck(ctx, p.acks.untried)
 	return c.purgeAcked(ctx, true)
 }

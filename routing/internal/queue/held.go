@@ -2,7 +2,6 @@ package queue
 
 import (
 	"context"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -38,6 +37,16 @@ func (w *slotWait) claim() bool {
 	return w == nil || w.state.CompareAndSwap(stillWaiting, claimed) || w.state.Load() == claimed
 }
 
+// drop ends the wait for an operator, unless a worker has claimed the message. w may be nil.
+func (w *slotWait) drop() {
+	if w != nil && w.state.CompareAndSwap(stillWaiting, dropped) {
+		w.cancel()
+	}
+}
+
+// is reports whether the wait is in a state. w may be nil, and is then in none.
+func (w *slotWait) is(state int32) bool { return w != nil && w.state.Load() == state }
+
 // mayWaitOnNode reports whether e is a work-queue message that can have to wait, although it was pulled for a free slot of
 // its kind.
 func mayWaitOnNode(e *msgstore.Entry, r *handler.Runner) bool {
@@ -47,7 +56,7 @@ func mayWaitOnNode(e *msgstore.Entry, r *handler.Runner) bool {
 // waitContext returns a context that is canceled when m is dropped or the node starts to leave.
 func (m *message) waitContext() context.Context {
 	if m.wait == nil {
-		return m.puller.leaveCtx
+		return m.leaveCtx
 	}
 	return m.wait.ctx
 }
@@ -88,16 +97,13 @@ func (q *Queue) Held(ctx context.Context, request queued.HeldRequest) (map[uint6
 	}
 
 	var held map[uint64]queued.Held
-	err := p.callOnLoop(ctx, func() { held = p.describeHeld(request.Drop) })
+	err := p.callOnLoop(ctx, func() { held = p.dropAndDescribe(request.Drop) })
 	return held, err
 }
 
 // findPuller returns this node's puller of a consumer, or nil.
 func (q *Queue) findPuller(base, name string) *puller {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-
-	for _, p := range q.pullers {
+	for _, p := range q.listPullers() {
 		if p.base == base && p.name() == name {
 			return p
 		}
@@ -105,27 +111,11 @@ func (q *Queue) findPuller(base, name string) *puller {
 	return nil
 }
 
-// callOnLoop calls f on the event loop and waits for it. It does nothing if the puller has exited.
-func (p *puller) callOnLoop(ctx context.Context, f func()) error {
-	returned := make(chan struct{})
-	select {
-	case p.callbacks <- func() { f(); close(returned) }: // The event loop calls it immediately.
-		<-returned
-	case <-p.done:
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-	return nil
-}
-
 // Unstarted returns the messages that wait for a slot on this node: the mail, and the broadcasts and work-queue messages
 // by kind. To the server, they look like running ones.
 func (q *Queue) Unstarted(ctx context.Context) (mail waiting.Backlog, broadcasts, work waiting.Backlogs) {
-	q.mu.Lock()
-	pullers := q.pullers
-	q.mu.Unlock()
 	broadcasts, work = waiting.Backlogs{}, waiting.Backlogs{}
-	for _, p := range pullers {
+	for _, p := range q.listPullers() {
 		if p.base != msgstore.Mail && p.base != msgstore.Fanout && p.base != msgstore.Work {
 			continue
 		}
@@ -140,7 +130,7 @@ func (q *Queue) Unstarted(ctx context.Context) (mail waiting.Backlog, broadcasts
 			}
 		}
 		_ = p.callOnLoop(ctx, func() { // After an error, nobody waits for the result.
-			for _, h := range p.inFlight {
+			for _, h := range p.inFlight.bySeq {
 				if h.awaitsSlot() {
 					add(h.Kind, h.Time)
 				}
@@ -151,31 +141,4 @@ func (q *Queue) Unstarted(ctx context.Context) (mail waiting.Backlog, broadcasts
 		})
 	}
 	return mail, broadcasts, work
-}
-
-func (h *inFlightMessage) awaitsSlot() bool {
-	return h.running && h.wait != nil && h.wait.state.Load() == stillWaiting
-}
-
-func (p *puller) describeHeld(drop []uint64) map[uint64]queued.Held {
-	for _, seq := range drop {
-		p.dropFromOverflow(seq)
-		if h := p.inFlight[seq]; h != nil && h.wait != nil && h.wait.state.CompareAndSwap(stillWaiting, dropped) {
-			h.wait.cancel()
-		}
-	}
-	p.returnMessages(p.removeWaiting(func(m *message) bool { return m.wait != nil && m.wait.state.Load() == dropped })...)
-	held := make(map[uint64]queued.Held, len(p.inFlight))
-	for seq, h := range p.inFlight {
-		held[seq] = queued.Held{
-			Waiting:   h.awaitsSlot(),
-			TooLate:   h.wait != nil && h.wait.state.Load() == claimed && slices.Contains(drop, seq),
-			Returning: h.isReturning.Load(),
-			BackedUp:  h.running && h.verdict == ack,
-		}
-	}
-	for seq := range p.overflow.bySeq {
-		held[seq] = queued.Held{Waiting: true}
-	}
-	return held
 }

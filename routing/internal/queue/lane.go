@@ -23,7 +23,7 @@ func (q *Queue) moveToLane(m *message) ackVerdict {
 		case !errors.Is(err, outcome.ErrFull) && q.ctx.Err() == nil:
 			q.Log.Warn("cannot move a message to its lane; retrying", "kind", m.Kind, "id", m.ID, "err", err)
 		}
-		if !natsio.Backoff(m.puller.leaveCtx, moveRetryDelay) {
+		if !natsio.Backoff(m.leaveCtx, moveRetryDelay) {
 			return q.returnUnstarted(m)
 		}
 	}

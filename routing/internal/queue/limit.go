@@ -40,39 +40,41 @@ func (c *consumer) createAtJoin(ctx context.Context) error {
 	return c.createWithLimit(ctx, limit)
 }
 
-// limitState tracks the updates of a work queue's limit.
-type limitState struct {
+// limitFollower keeps the MaxAckPending of a work queue at its ClusterLimit, with one update at a time.
+type limitFollower struct {
 	applied  int // what this node has last found or stored; 0 until the first tick
 	updating bool
 }
 
-// followClusterLimit updates the consumer in the background if its limit has changed.
-func (p *puller) followClusterLimit() {
-	if p.runner == nil || p.leaving || p.limit.updating {
+// follow updates the consumer in the background if its limit has changed.
+func (f *limitFollower) follow(c *consumer, b *background) {
+	if c.runner == nil || f.updating {
 		return
 	}
-	if p.limit.applied == 0 {
-		atJoin, _ := p.q.limitsAtJoin.Load(p.name())
-		p.limit.applied, _ = atJoin.(int)
+
+	if f.applied == 0 {
+		atJoin, _ := c.q.limitsAtJoin.Load(c.name())
+		f.applied, _ = atJoin.(int)
 	}
-	want := p.inFlightLimit()
-	if want == p.limit.applied {
+	want := c.inFlightLimit()
+	if want == f.applied {
 		return
 	}
-	p.limit.updating = true
-	p.runInBackground(func(ctx context.Context) error {
+
+	f.updating = true
+	b.run(func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 		defer cancel()
-		info, err := p.fetchInfo(ctx)
+		info, err := c.fetchInfo(ctx)
 		if err != nil || info.Config.MaxAckPending == want {
 			return err
 		}
-		return p.createWithLimit(ctx, want)
+		return c.createWithLimit(ctx, want)
 	}, func(err error) {
-		p.limit.updating = false
-		p.limit.applied = want
+		f.updating = false
+		f.applied = want
 		if err != nil { // The write may have been stored, so the next tick must look again.
-			p.limit.applied = -1
+			f.applied = -1
 		}
 	})
 }

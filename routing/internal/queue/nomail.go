@@ -92,7 +92,7 @@ func (q *Queue) deleteLeftoverBroadcasts(ctx context.Context) (isDeleted bool, e
 	defer cancel()
 
 	c := q.broadcastConsumer(q.Node)
-	if p := q.findBroadcastPuller(); p != nil {
+	if p := q.findPuller(c.base, c.name()); p != nil {
 		info, err := c.fetchInfo(ctx)
 		if err != nil || hasBacklog(info) {
 			return false, outcome.Ignore(err, jetstream.ErrConsumerNotFound) // The puller creates it again.
@@ -111,15 +111,6 @@ func (q *Queue) deleteLeftoverBroadcasts(ctx context.Context) (isDeleted bool, e
 
 	err = c.delete(ctx)
 	return err == nil, err
-}
-
-func (q *Queue) findBroadcastPuller() *puller {
-	for _, p := range q.listPullers() {
-		if p.base == msgstore.Fanout {
-			return p
-		}
-	}
-	return nil
 }
 
 // removePuller forgets a puller that has exited. It returns false if a shutdown has begun, which still needs its consumer.

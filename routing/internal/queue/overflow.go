@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
@@ -14,7 +15,7 @@ import (
 // each kind has its own quota of in-flight messages, and the puller keeps pulling past those that exceed it. They wait in
 // the overflow, in stream order and unacknowledged. Beyond a budget of memory, only their sequences are kept.
 //
-// This file has no clock and does no I/O. overflowloop.go connects it to the puller.
+// This file has no clock and does no I/O. puller_overflow.go connects it to the puller.
 
 const (
 	maxOverflow      = 20_000  // messages per consumer
@@ -22,6 +23,11 @@ const (
 	entryOverhead    = 1 << 10 // the memory of a parsed message beyond its size on the wire
 	// quotaPerSlot lets a kind have the next message ready for each of its handler slots.
 	quotaPerSlot = 2
+	// overflowAckWait replaces the ack deadline of a message in the overflow. Extending thousands of deadlines every few seconds
+	// would overload the servers.
+	overflowAckWait = 5 * time.Minute
+	// overflowGraceTicks is how long a message keeps its ordinary deadline, because most wait only briefly.
+	overflowGraceTicks = 6
 )
 
 // overflow holds the messages that exceed the quotas of their kinds. Only the event loop accesses it.
@@ -32,6 +38,9 @@ type overflow struct {
 	bytes  int
 	// mayShed says that the NATS user may read a message again.
 	mayShed bool
+
+	overtakers []uint64 // the mail that was acknowledged while other mail waited here
+	isDeleting bool     // whether the result of takeOvertakers is being deleted
 }
 
 // kindLine is the part of the overflow that belongs to one kind.
@@ -58,6 +67,34 @@ type overflowMessage struct {
 func (l *kindLine) find(seq uint64) int {
 	i, _ := slices.BinarySearchFunc(l.waiting, seq, func(m *overflowMessage, seq uint64) int { return cmp.Compare(m.seq, seq) })
 	return i
+}
+
+// mustDivert reports whether a delivery has to wait in the overflow. hasCapacity says that the quota of its kind has room.
+func (l *kindLine) mustDivert(e *msgstore.Entry, hasCapacity bool) bool {
+	if isFirst := l.find(e.Seq) == 0; isFirst && hasCapacity {
+		return false
+	}
+	// Leave returns the overflow with naks, which count as crashes, so a suspect waits for the quarantine instead.
+	return !delivery.IsSuspect(e.StoredCrashes())
+}
+
+// divert adds a delivery that has the given reply subject and size on the wire.
+func (o *overflow) divert(e *msgstore.Entry, line *kindLine, reply string, size, tick int) {
+	// A message that crashes its node returns at the head of its line, so this one has only been waiting.
+	e.Deliveries -= e.Redeliveries
+	e.Redeliveries = 0
+
+	o.add(&overflowMessage{
+		line: line, seq: e.Seq, stored: e.Time, reply: reply, entry: e, size: size + entryOverhead,
+		postponeAt: tick + overflowGraceTicks,
+	})
+}
+
+// postpone records that the redelivery of m is postponed at a tick, and returns the verdict that does that.
+func (m *overflowMessage) postpone(tick int) ackVerdict {
+	m.isPostponed = true
+	m.postponeAt = tick + int(overflowAckWait/tickInterval/2)
+	return nakAfter(overflowAckWait)
 }
 
 func (o *overflow) add(m *overflowMessage) {
@@ -103,4 +140,31 @@ func (o *overflow) findOldestPostponed() (seq uint64, ok bool) {
 		}
 	}
 	return seq, ok
+}
+
+// noteAckedMail records a handled message, which has overtaken those that wait.
+func (o *overflow) noteAckedMail(seq uint64) {
+	if len(o.bySeq) > 0 {
+		o.overtakers = append(o.overtakers, seq)
+	}
+}
+
+// takeOvertakers returns the handled mail behind a message that waits for long, and whether to delete it now. No purge reaches
+// it, and it would fill the mailbox of its own kind. The caller resets isDeleting.
+func (o *overflow) takeOvertakers(mayDelete bool) (seqs []uint64, ok bool) {
+	if len(o.bySeq) == 0 {
+		o.overtakers = nil
+		return nil, false
+	}
+
+	oldest, ok := o.findOldestPostponed()
+	if !ok || o.isDeleting || !mayDelete {
+		o.overtakers = o.overtakers[max(len(o.overtakers)-maxOverflow, 0):]
+		return nil, false
+	}
+
+	seqs = slices.DeleteFunc(o.overtakers, func(seq uint64) bool { return seq < oldest })
+	o.overtakers = nil
+	o.isDeleting = true
+	return seqs, true
 }

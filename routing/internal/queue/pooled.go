@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/catga/catga-go/routing/internal/handler"
@@ -12,7 +11,7 @@ import (
 // message arrives. That message would wait behind a full node, and use up the ClusterLimit of its kind. The puller
 // therefore gets the slots first:
 //
-//  1. It watches the queue: see watch.go.
+//  1. It watches the queue: see pace.go.
 //  2. It competes for the pool, which reserves slots for it.
 //  3. It fetches one message per reserved slot, with a request that expires almost immediately. Each delivery says how many
 //     messages remain, so a backlog needs no further watch.
@@ -33,8 +32,10 @@ const (
 	slotGrace = 50 * time.Millisecond
 )
 
-// fetchState is what the event loop knows about the queue of a kind with a shared limit.
-type fetchState struct {
+// poolFetcher decides how many slots a kind with a shared limit asks for, and how it fetches messages for them. It asks for
+// none that it has been unable to use for slotGrace. Callers pass the time.
+type poolFetcher struct {
+	slots        int           // the kind's own limit on this node
 	backlog      int           // how many messages the server is believed to have for this node
 	awaited      int           // how many the current fetch has yet to deliver
 	attempts     int           // fetches since the last delivery
@@ -42,93 +43,83 @@ type fetchState struct {
 	blockedSince time.Time     // since when the reserved slots cannot be used; zero if they can
 }
 
-// pullIntoPool tells the pool how many slots the kind can use, and sends the next watch or fetch if one is due.
-func (p *puller) pullIntoPool(mayPull bool) {
-	f := &p.fetch
-	isOverdue := time.Since(p.window.lastRequest) > tickInterval+2*f.roundTrip
-	if f.awaited > 0 && (p.window.outstanding == 0 || isOverdue) {
+// chooseDemand returns for how many messages the pool should reserve slots. isLimited says that the kind has a ClusterLimit.
+func (f *poolFetcher) chooseDemand(w *pullWindow, mayPull, isLimited bool, now time.Time) int {
+	isOverdue := now.Sub(w.lastRequest) > tickInterval+2*f.roundTrip
+	hasEnded := w.outstanding == 0 || isOverdue
+	if f.awaited > 0 && hasEnded {
 		f.awaited = 0
-		if isOverdue || !f.mayHaveMissed(p.slots, p.clusterLimit() > 0) {
+		if isOverdue || !f.mayHaveMissed(isLimited) {
 			f.backlog = 0
 		}
 	}
-	isBlocked := !f.blockedSince.IsZero() && time.Since(f.blockedSince) >= slotGrace
+
+	isBlocked := !f.blockedSince.IsZero() && now.Sub(f.blockedSince) >= slotGrace
 	if !mayPull || isBlocked {
 		f.backlog = 0
 	}
-	slots := min(p.slots, cmp.Or(p.clusterLimit(), p.slots))
-	reserved := p.runner.ReserveSlots(handler.Demand{
-		Messages: max(f.backlog, f.awaited), MaxSlots: slots, OnReserve: p.signalSlotsChanged,
-	})
-	capacity := slots - p.busySlots()
-	p.trackBlockedSlots(reserved > 0 && capacity <= 0)
-	if !mayPull || capacity <= 0 || p.window.outstanding > 0 {
-		return
-	}
-	switch {
-	case reserved > 0:
-		f.awaited = p.window.limitBatchSize(min(reserved, capacity), int(p.maxBatch.Load()))
-		f.attempts++
-		p.window.abandonRequests() // A late status of the previous request must not end this one.
-		p.sendPull(f.awaited, f.chooseExpiry(p.slots), 0)
-	case f.backlog == 0:
-		p.sendWatch()
-	}
+	return max(f.backlog, f.awaited)
 }
 
 // mayHaveMissed reports whether a fetch that has expired should be repeated. Other nodes can quickly take a few messages,
 // but hardly a backlog. With a ClusterLimit, an empty fetch is normal, so it is repeated only once.
-func (f *fetchState) mayHaveMissed(slots int, isLimited bool) bool {
+func (f *poolFetcher) mayHaveMissed(isLimited bool) bool {
 	if isLimited {
-		return f.backlog > slots && f.attempts <= 1
+		return f.backlog > f.slots && f.attempts <= 1
 	}
-	return f.backlog > slots && f.attempts < maxEmptyFetches
+	return f.backlog > f.slots && f.attempts < maxEmptyFetches
 }
 
-func (f *fetchState) chooseExpiry(slots int) time.Duration {
-	isRepeated := f.backlog > slots && f.attempts > 1
+// beginFetch records a fetch of n messages, and returns its expiry.
+func (f *poolFetcher) beginFetch(n int) time.Duration {
+	f.awaited = n
+	f.attempts++
+
+	isRepeated := f.backlog > f.slots && f.attempts > 1
 	if isRepeated || f.attempts%slowFetchInterval == 0 {
 		return slowFetchExpiry
 	}
 	return fetchExpiry
 }
 
-// trackBlockedSlots times how long messages without a slot keep the puller from fetching. They usually only await their
-// ack, but they can also wait for a permit or for space in LATER.
-func (p *puller) trackBlockedSlots(isBlocked bool) {
-	switch {
-	case !isBlocked:
-		p.fetch.blockedSince = time.Time{}
-	case p.fetch.blockedSince.IsZero():
-		p.fetch.blockedSince = time.Now()
-		time.AfterFunc(slotGrace, p.signalSlotsChanged)
+// trackBlocked times how long messages without a slot keep the puller from fetching, and reports whether that has just begun.
+// They usually only await their ack, but they can also wait for a permit or for space in LATER.
+func (f *poolFetcher) trackBlocked(isBlocked bool, now time.Time) (hasBegun bool) {
+	hasBegun = isBlocked && f.blockedSince.IsZero()
+	if hasBegun {
+		f.blockedSince = now
 	}
+	if !isBlocked {
+		f.blockedSince = time.Time{}
+	}
+	return hasBegun
 }
 
-// assignReservedSlot gives a delivered message its slot. It returns false if there is none, because the fetch was given up.
-func (p *puller) assignReservedSlot(m *message) bool {
-	f := &p.fetch
+// noteEndedWatch records that the queue has a message.
+func (f *poolFetcher) noteEndedWatch() { f.backlog = max(f.backlog, 1) }
+
+// noteDelivery learns from a message that has arrived a round trip after its fetch. It returns how long the message may keep
+// its slot while it waits for a permit.
+func (f *poolFetcher) noteDelivery(m *message, roundTrip time.Duration, countNodes func() int) (permitGrace time.Duration) {
 	f.awaited = max(f.awaited-1, 0)
 	f.attempts = 0
-	f.roundTrip = time.Since(p.window.lastRequest)
+	f.roundTrip = roundTrip
+
 	f.backlog = int(min(m.Behind, maxWorkInFlight))
-	if f.backlog > 1 && f.backlog <= p.slots { // One fetch could take everything, and leave the other nodes idle.
-		nodes, _ := p.share()
-		f.backlog = max(f.backlog/max(nodes, 1), 1)
+	if f.backlog > 1 && f.backlog <= f.slots { // One fetch could take everything, and leave the other nodes idle.
+		f.backlog = max(f.backlog/max(countNodes(), 1), 1)
 	}
 	if m.crashes() > 0 { // The server does not count the messages that it has yet to redeliver.
-		f.backlog = max(f.backlog, p.slots)
+		f.backlog = max(f.backlog, f.slots)
 	}
-	m.permitGrace = slotGrace + 4*f.roundTrip
-	m.hasSlot = p.runner.TakeReservedSlot()
-	return m.hasSlot
+	return slotGrace + 4*roundTrip
 }
 
 // releaseSlot returns the slot with which m has arrived, unless its handler has taken that slot over.
 func (m *message) releaseSlot() {
 	if m.hasSlot {
 		m.hasSlot = false
-		m.puller.runner.ReleaseSlot(handler.Work)
+		m.consumer.runner.ReleaseSlot(handler.Work)
 	}
 }
 
@@ -148,15 +139,4 @@ func (q *Queue) acquirePermit(m *message, r *handler.Runner, source handler.Sour
 		}()
 	}
 	return q.Limiter.Acquire(m.waitContext(), r, source)
-}
-
-// leavePool returns the slots of a closed puller, because the pool outlives it.
-func (p *puller) leavePool() {
-	if !p.isPooled {
-		return
-	}
-	p.runner.ReserveSlots(handler.Demand{})
-	for _, m := range p.removeWaiting(func(*message) bool { return true }) {
-		m.releaseSlot()
-	}
 }

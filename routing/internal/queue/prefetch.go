@@ -19,7 +19,7 @@ const (
 	maxPrefetchedCrashes = 1
 )
 
-// prefetchState is what the event loop knows about prefetching.
+// prefetchState is what the deliveries have shown about the backlog. Callers pass the time.
 type prefetchState struct {
 	backlog     uint64 // behind the latest delivery
 	size        int    // the largest recent body, which decays with each delivery
@@ -32,18 +32,13 @@ func (c *consumer) isUnlimited() bool {
 	return c.maxYields > 0 && c.runner.Limit().IsZero() && c.q.Limit(c.runner.Name).IsZero()
 }
 
-// chooseCapacity returns how many messages the node should hold now, apart from those that have yielded their slots. In a
-// backlog, that is more than it has slots.
-func (p *puller) chooseCapacity() int {
-	if p.prefetch.backlog == 0 || !p.isUnlimited() || time.Now().Before(p.prefetch.pausedUntil) {
-		return p.slots
-	}
-	p.runs.mu.Lock()
-	defer p.runs.mu.Unlock()
-	return min(p.slots+p.runs.speed.choosePrefetch(time.Now(), p.prefetch.backlog, p.prefetch.size), p.maxCapacity())
+// isAllowed reports whether the node may hold more messages than it has slots.
+func (s *prefetchState) isAllowed(now time.Time) bool {
+	return s.backlog > 0 && !now.Before(s.pausedUntil)
 }
 
-// maxCapacity bounds chooseCapacity. A kind with very many slots needs no prefetching.
+// maxCapacity bounds the messages that a node holds, apart from those that have yielded their slots.
+// A kind with very many slots needs no prefetching.
 func (c *consumer) maxCapacity() int {
 	if c.maxYields == 0 {
 		return c.slots
@@ -52,10 +47,10 @@ func (c *consumer) maxCapacity() int {
 }
 
 // noteDelivery learns from a message that has arrived.
-func (s *prefetchState) noteDelivery(m *message) {
+func (s *prefetchState) noteDelivery(m *message, now time.Time) {
 	s.backlog = m.Behind
 	s.size = max(len(m.Data), s.size-s.size/minPrefetch)
 	if m.crashes() > 0 {
-		s.pausedUntil = time.Now().Add(redeliveryPause)
+		s.pausedUntil = now.Add(redeliveryPause)
 	}
 }

@@ -28,6 +28,7 @@ type purgeTimer struct {
 
 	running   bool
 	dueAt     time.Time // zero if there is nothing to purge
+	total     int       // the weight acknowledged so far: see weightOf
 	handled   int       // the weight acknowledged since the last purge began
 	purging   int       // the weight that the running purge covers
 	deferrals int       // consecutive purges that returned errNoFreeSlot
@@ -37,11 +38,15 @@ type purgeTimer struct {
 	overlapped bool      // whether a release happened while unanswered was set
 }
 
+// weightOf returns the weight of a message: 1, plus 1 per 4 KiB of payload.
+func weightOf(size int) int { return 1 + size>>12 }
+
 // addHandled adds acknowledged weight. The first ack after a purge arms the timer, so an idle node sends nothing. The
 // delay is one second per node that shares the consumer, which keeps the cluster at about one purge per second. The
 // responsible node always waits one second, or a large cluster that starts a backlog together would free no space until
 // all of its timers fire.
 func (s *purgeTimer) addHandled(n int, share func() (nodes int, mine bool), now time.Time) {
+	s.total += n
 	s.handled += n
 	if s.dueAt.IsZero() {
 		nodes, mine := share()
@@ -66,6 +71,9 @@ func (s *purgeTimer) noteRelease(now time.Time) {
 	s.overlapped = s.overlapped || s.unanswered
 }
 
+// needsTicks reports whether there is something to purge.
+func (s *purgeTimer) needsTicks() bool { return !s.dueAt.IsZero() }
+
 // isDue reports whether a purge should start now.
 func (s *purgeTimer) isDue(now time.Time) bool {
 	isTime := now.After(s.dueAt) && now.After(s.holdUntil)
@@ -74,9 +82,17 @@ func (s *purgeTimer) isDue(now time.Time) bool {
 }
 
 // beginPurge records the start of a purge, and reports whether it must go ahead even without a free slot.
-func (s *purgeTimer) beginPurge() (force bool) {
-	force = s.handled >= purgeThreshold || s.deferrals >= maxPurgeDeferrals
-	s.running, s.purging, s.handled, s.dueAt = true, s.handled, 0, time.Time{}
+func (s *purgeTimer) beginPurge(isDestinationFull bool) (force bool) {
+	maxDeferrals := maxPurgeDeferrals
+	if isDestinationFull {
+		maxDeferrals = maxDeferralsWhenFull
+	}
+	force = s.handled >= purgeThreshold || s.deferrals >= maxDeferrals
+
+	s.running = true
+	s.purging = s.handled
+	s.handled = 0
+	s.dueAt = time.Time{}
 	s.unanswered = true
 	if s.armed != nil {
 		s.armed.Add(-1)

@@ -44,7 +44,7 @@ func TestSweeper(t *testing.T) {
 				} else if !due {
 					continue
 				}
-				if must := s.beginPurge(); must != step.must {
+				if must := s.beginPurge(false); must != step.must {
 					t.Errorf("step %d: must is %v", i, must)
 				}
 				if s.addHandled(purgeThreshold, func() (int, bool) { return 1, true }, now); s.isDue(now.Add(time.Hour)) {
@@ -67,7 +67,7 @@ func TestSweeperStopsWaitingForAPlace(t *testing.T) {
 		if !s.isDue(now) {
 			t.Fatal("it does not try again")
 		}
-		if must := s.beginPurge(); must != (try == maxPurgeDeferrals) {
+		if must := s.beginPurge(false); must != (try == maxPurgeDeferrals) {
 			t.Fatalf("try %d: must is %v", try, must)
 		}
 		s.endPurge(errNoFreeSlot, now)
@@ -85,7 +85,7 @@ func TestPurgeWaitsForARelease(t *testing.T) {
 	if !s.isDue(now.Add(releaseGrace + 1)) {
 		t.Error("no purge starts after the grace period")
 	}
-	s.beginPurge()
+	s.beginPurge(false)
 	if s.endPurge(nil, now) {
 		t.Error("a release that preceded the purge is repeated")
 	}
@@ -94,22 +94,22 @@ func TestPurgeWaitsForARelease(t *testing.T) {
 func TestReleaseIsRepeatedAfterAnOverlappingPurge(t *testing.T) {
 	now := time.Now()
 	var s purgeTimer
-	s.beginPurge()
+	s.beginPurge(false)
 	s.noteRelease(now)
 	if !s.endPurge(nil, now) {
 		t.Error("a release during a purge is not repeated")
 	}
 
-	s.beginPurge()
+	s.beginPurge(false)
 	s.endPurge(errors.New("timeout"), now)
 	s.noteRelease(now)
-	s.beginPurge()
+	s.beginPurge(false)
 	if !s.endPurge(errNoFreeSlot, now) {
 		t.Error("a release after a purge that timed out is not repeated")
 	}
 
 	s.noteRelease(now)
-	s.beginPurge()
+	s.beginPurge(false)
 	if s.endPurge(nil, now) {
 		t.Error("the repeated release causes another one")
 	}
@@ -126,7 +126,7 @@ func TestPurgeRateOfANodeIsBounded(t *testing.T) {
 				s := &timers[i]
 				s.armed = &armed
 				if s.addHandled(1, func() (int, bool) { return 1, true }, now); s.isDue(now) {
-					s.beginPurge()
+					s.beginPurge(false)
 					s.endPurge(nil, now)
 					purges[i]++
 					total++

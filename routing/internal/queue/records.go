@@ -1,7 +1,7 @@
 package queue
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"time"
 
@@ -23,18 +23,58 @@ const (
 	maxRecordAge = 100 * time.Millisecond
 )
 
-// recordReader is the event loop's state for the reads of records. One read is in flight at a time.
+// recordReader decides which records to read together, and when. One read is in flight at a time, and each message that
+// it accepts leaves it through takeGroup. Callers pass the time.
 type recordReader struct {
-	unread   []*message
-	reading  bool
-	gathered <-chan time.Time // fires after gatherTime; nil unless a read waits for more messages
-	offUntil time.Time        // after a failure
+	unread      []*message
+	reading     bool
+	gatherUntil time.Time // zero unless a read waits for more messages
+	offUntil    time.Time // after a failure
 }
 
-// wantsRecord reports whether m is the first message of a job, and has company to share a read with.
-func (p *puller) wantsRecord(m *message) bool {
+// wants reports whether m is the first message of a job, and has company to share a read with.
+func (r *recordReader) wants(m *message, now time.Time) bool {
 	isFirst := m.Header.Get(wire.HeaderJob) != "" && m.Header.Get(wire.HeaderJobWait) == "" && m.Failures == 0
-	return isFirst && (m.Behind > 0 || len(p.records.unread) > 0) && p.isUnlimited() && !time.Now().Before(p.records.offUntil)
+	hasCompany := m.Behind > 0 || len(r.unread) > 0
+	return isFirst && hasCompany && !now.Before(r.offUntil)
+}
+
+func (r *recordReader) add(m *message) { r.unread = append(r.unread, m) }
+
+// readAgain puts messages whose records have become stale ahead of the others.
+func (r *recordReader) readAgain(stale []*message) {
+	if len(stale) > 0 {
+		r.unread = append(stale, r.unread...)
+	}
+}
+
+// takeGroup returns the messages that should wait no longer, and whether to read their records. In that case, the caller
+// must call endRead. expectsMore says that more messages are about to arrive.
+func (r *recordReader) takeGroup(expectsMore bool, now time.Time) (group []*message, mustRead bool) {
+	if r.reading || len(r.unread) == 0 {
+		return nil, false
+	}
+	if expectsMore && len(r.unread) < enoughRecords && !isDue(r.gatherUntil, now) {
+		r.gatherUntil = cmp.Or(r.gatherUntil, now.Add(gatherTime))
+		return nil, false
+	}
+
+	r.gatherUntil = time.Time{}
+	r.reading = len(r.unread) >= minRecordsPerRead && !now.Before(r.offUntil)
+	group = r.unread
+	if r.reading {
+		group = group[:min(len(group), read.MaxLastEach)]
+	}
+	r.unread = append([]*message(nil), r.unread[len(group):]...)
+	return group, r.reading
+}
+
+// endRead records the result of a read.
+func (r *recordReader) endRead(err error, now time.Time) {
+	r.reading = false
+	if err != nil && !errors.Is(err, read.ErrLagging) {
+		r.offUntil = now.Add(flight.VerdictLifetime)
+	}
 }
 
 // hasStaleRecord reports whether m has waited for a slot so long that its record has to be read again. The caller must
@@ -43,24 +83,15 @@ func (m *message) hasStaleRecord() bool {
 	return m.isPrefetched && m.record != nil && time.Since(m.recordRead) > maxRecordAge
 }
 
-// readRecordsIfDue starts the next read, unless more messages are about to arrive.
-func (p *puller) readRecordsIfDue() {
-	r := &p.records
-	switch {
-	case r.reading || len(r.unread) == 0:
-	case p.window.outstanding == 0, p.prefetch.backlog == 0, len(r.unread) >= enoughRecords:
-		p.readRecords()
-	case r.gathered == nil:
-		r.gathered = time.After(gatherTime)
-	}
-}
+// discardStaleRecords returns the messages whose records must be read again, if only a stale record keeps the next message
+// from starting. It also wakes a worker after a pause.
+func (q *runQueue) discardStaleRecords() (stale []*message) {
+	q.mu.Lock()
+	defer q.unlockAndWake()
 
-// discardStaleRecords schedules another read if only a stale record keeps the next message from starting.
-func (p *puller) discardStaleRecords(q *runQueue) {
-	if len(q.waiting) == 0 || !q.waiting[0].hasStaleRecord() || p.freeSlots() <= 0 || p.resumed() != nil {
-		return
+	if len(q.waiting) == 0 || !q.waiting[0].hasStaleRecord() || q.freeSlots() <= 0 || q.isHeld() {
+		return nil
 	}
-	var stale []*message
 	for _, m := range q.waiting {
 		if m.hasStaleRecord() {
 			m.record = nil
@@ -68,50 +99,21 @@ func (p *puller) discardStaleRecords(q *runQueue) {
 			stale = append(stale, m)
 		}
 	}
-	p.records.unread = append(stale, p.records.unread...)
-}
-
-// readRecords reads the next records in the background.
-func (p *puller) readRecords() {
-	r := &p.records
-	r.gathered = nil
-	if len(r.unread) < minRecordsPerRead || time.Now().Before(r.offUntil) {
-		p.attachRecords(r.unread, nil)
-		r.unread = nil
-		return
-	}
-	group := r.unread[:min(len(r.unread), read.MaxLastEach)]
-	r.unread = append([]*message(nil), r.unread[len(group):]...)
-	r.reading = true
-	p.runInBackground(func(context.Context) error {
-		ids := make([]string, len(group))
-		for i, m := range group {
-			ids[i] = m.ID
-		}
-		records, err := p.q.Jobs.ReadRecords(p.leaveCtx, ids)
-		p.attachRecords(group, records)
-		return err
-	}, func(err error) {
-		r.reading = false
-		if err != nil && !errors.Is(err, read.ErrLagging) {
-			r.offUntil = time.Now().Add(flight.VerdictLifetime)
-		}
-	})
+	return stale
 }
 
 // attachRecords lets messages start, with those of their records that were found.
-func (p *puller) attachRecords(group []*message, records []read.Message) {
-	p.updateRunQueue(func(*runQueue) {
-		now := time.Now()
-		for i, m := range group {
-			m.awaitsRecord = false
-			if m.readySince.IsZero() {
-				m.readySince = now
-			}
-			if i < len(records) && records[i].Seq != 0 {
-				m.record = new(records[i]) // A long job must not keep the records of its whole pull in memory.
-				m.recordRead = now
-			}
+func (q *runQueue) attachRecords(group []*message, records []read.Message) {
+	q.mu.Lock()
+	defer q.unlockAndWake()
+
+	now := time.Now()
+	for i, m := range group {
+		m.awaitsRecord = false
+		m.readySince = cmp.Or(m.readySince, now)
+		if i < len(records) && records[i].Seq != 0 {
+			m.record = new(records[i]) // A long job must not keep the records of its whole pull in memory.
+			m.recordRead = now
 		}
-	})
+	}
 }

@@ -47,6 +47,10 @@ func (s *requestScenario) send(to msgstore.Target, kind string, takes ...time.Du
 	}
 }
 
+func (s *requestScenario) wait(d time.Duration) {
+	time.Sleep(d) // The time is fake.
+}
+
 // unevenTimes returns n durations from least on. They differ, so that no two handlers finish at the same instant.
 func unevenTimes(n int, least time.Duration) []time.Duration {
 	times := make([]time.Duration, n)
@@ -116,49 +120,49 @@ func TestRequestsOfANode(t *testing.T) {
 	trickle := func(s *requestScenario) {
 		for _, gap := range []time.Duration{2 * time.Second, 7 * time.Second, 15 * time.Second} {
 			s.send(msgstore.Any, "k", 30*ms)
-			time.Sleep(gap)
+			s.wait(gap)
 		}
 	}
 	backlog := func(s *requestScenario) {
 		s.send(msgstore.Any, "k", unevenTimes(12, 2*time.Second)...)
-		time.Sleep(20 * time.Second)
+		s.wait(20 * time.Second)
 	}
 
 	for name, tt := range map[string]struct {
 		isReplicated, isPooled, isMailbox bool
 		play                              func(*requestScenario)
 	}{
-		"idle":               {play: func(*requestScenario) { time.Sleep(25 * time.Second) }},
-		"idle-replicated":    {isReplicated: true, play: func(*requestScenario) { time.Sleep(45 * time.Second) }},
+		"idle":               {play: func(s *requestScenario) { s.wait(25 * time.Second) }},
+		"idle-replicated":    {isReplicated: true, play: func(s *requestScenario) { s.wait(45 * time.Second) }},
 		"trickle":            {play: trickle},
 		"trickle-replicated": {isReplicated: true, play: trickle},
 		"trickle-pooled":     {isPooled: true, play: trickle},
 		"backlog":            {play: backlog},
 		"prefetch": {play: func(s *requestScenario) {
 			s.send(msgstore.Any, "k", unevenTimes(90, ms)...)
-			time.Sleep(3 * time.Second)
+			s.wait(3 * time.Second)
 		}},
 		"overflow": {isMailbox: true, play: func(s *requestScenario) {
 			s.send(msgstore.Node("a"), "k", unevenTimes(7, 2*time.Second)...)
-			time.Sleep(5*time.Second + 7*ms)
+			s.wait(5*time.Second + 7*ms)
 			s.send(msgstore.Node("a"), "other", 30*ms)
-			time.Sleep(10 * time.Second)
+			s.wait(10 * time.Second)
 		}},
 		"release": {play: func(s *requestScenario) {
 			s.send(msgstore.Any, "k", 12*time.Second+ms)
-			time.Sleep(time.Second + 7*ms)
+			s.wait(time.Second + 7*ms)
 			if err := s.sender.workConsumer("k").requestRelease(); err != nil {
 				s.t.Fatal(err)
 			}
-			time.Sleep(15 * time.Second)
+			s.wait(15 * time.Second)
 		}},
 		"leave": {play: func(s *requestScenario) {
 			s.send(msgstore.Any, "k", 30*ms, 4*time.Second+ms)
-			time.Sleep(200 * ms)
+			s.wait(200 * ms)
 			if err := s.node.Leave(s.t.Context()); err != nil {
 				s.t.Fatal(err)
 			}
-			time.Sleep(time.Second)
+			s.wait(time.Second)
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

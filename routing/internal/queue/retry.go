@@ -52,7 +52,7 @@ func (q *Queue) retryInPlace(m *message, failures int, delay time.Duration) {
 func (q *Queue) awaitRetry(m *message, failures int, delay time.Duration) bool {
 	due := time.Now().Add(delay)
 	for time.Until(due) > minBlockedDelay+natsio.RequestTimeout &&
-		natsio.Backoff(m.puller.leaveCtx, minBlockedDelay) {
+		natsio.Backoff(m.leaveCtx, minBlockedDelay) {
 		ctx, cancel := context.WithTimeout(q.ctx, natsio.RequestTimeout)
 		err := q.storeRetry(ctx, m, time.Until(due), failures)
 		cancel()
@@ -64,7 +64,7 @@ func (q *Queue) awaitRetry(m *message, failures int, delay time.Duration) bool {
 			break
 		}
 	}
-	if !natsio.Sleep(m.puller.leaveCtx, time.Until(due)) {
+	if !natsio.Sleep(m.leaveCtx, time.Until(due)) {
 		m.finish(nakAfter(0))
 		return false
 	}

@@ -25,7 +25,7 @@ func (q *Queue) awaitStoredDelivery(m *message) {
 	now := time.Now()
 	q.firstRecovered.CompareAndSwap(nil, &now)
 	if m.crashes() > 0 || now.Sub(*q.firstRecovered.Load()) < crashRecoveryTime {
-		natsio.Sleep(m.puller.leaveCtx, deliveryFlushTime)
+		natsio.Sleep(m.leaveCtx, deliveryFlushTime)
 	}
 }
 

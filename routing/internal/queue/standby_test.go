@@ -31,3 +31,25 @@ func TestFootprint(t *testing.T) {
 		}
 	}
 }
+
+func TestStandbyAtATick(t *testing.T) {
+	for name, tt := range map[string]struct {
+		standby     standby
+		ackedWeight int
+		isMailbox   bool
+		want        standbyStep
+	}{
+		"a short handler":         {standby: standby{ticksLeft: 2}, want: leaveStandby},
+		"many have finished here": {standby: standby{ticksLeft: 2}, ackedWeight: purgeThreshold, want: writeStandby},
+		"a long handler":          {standby: standby{ticksLeft: 1}, want: writeIfBlocking},
+		"the same in a mailbox":   {standby: standby{ticksLeft: 1}, isMailbox: true, want: writeStandby},
+		"its standby is due":      {standby: standby{ticksLeft: 1, owner: "a"}, want: writeStandby},
+		"a write is under way":    {standby: standby{owner: "a", writing: true}, want: leaveStandby},
+	} {
+		h := &inFlightMessage{message: &message{}, running: true, standby: tt.standby}
+		h.admitted.Store(true)
+		if got := h.tickStandby(tt.ackedWeight, tt.isMailbox); got != tt.want {
+			t.Errorf("%s: tickStandby() = %v, want %v", name, got, tt.want)
+		}
+	}
+}

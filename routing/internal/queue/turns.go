@@ -1,9 +1,10 @@
 package queue
 
 import (
-	"cmp"
 	"math/rand/v2"
 	"time"
+
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // If all nodes of a large work queue pulled for a trickle of messages, their requests would cost far more writes than the
@@ -14,7 +15,7 @@ import (
 //   - Each announcement starts a round, in which a few random nodes are candidates. The first whose timer fires takes the next
 //     turn, and its announcement suppresses the others, as in IGMP. About five turns overlap.
 //   - A rest ends with its round. A node that hangs, is full or is paused takes no turn, and if no node does, all watch again.
-//   - A node that sees more than a trickle announces that the queue is active, on which all nodes pull: see watch.go.
+//   - A node that sees more than a trickle announces that the queue is active, on which all nodes pull: see pace.go.
 //
 // A lost announcement thus costs writes, or delays a message by one round.
 
@@ -40,7 +41,7 @@ const (
 	tricklePayload, turnPayload = "trickle", "turn"
 )
 
-// turnState is a puller's part in the turns.
+// turnState is a node's part in the turns.
 type turnState struct {
 	trickleUntil time.Time
 	lastDelivery time.Time
@@ -48,123 +49,90 @@ type turnState struct {
 	ownUntil    time.Time // the end of this node's latest turn
 	busyAtStart int       // its busy slots when that turn began
 
-	roundEnd    <-chan time.Time // nil if no round is under way
+	roundEnd    time.Time // zero if no round is under way
 	isCandidate bool
 	isResting   bool
 }
 
 // takesTurns reports whether the queue has so many nodes that they take turns.
-func (p *puller) takesTurns() bool {
-	if !p.sharesIdleQueue() {
-		return false
-	}
-	nodes, _ := p.share()
-	return nodes > cmp.Or(p.q.MaxNodesWithoutTurns, maxNodesWithoutTurns)
-}
+func (p *pace) takesTurns(l load) bool { return l.isShared && p.countNodes() > p.maxNodesWithoutTurns }
 
-// announceDelivery tells the other nodes how many of them should pull, unless they know that already.
-func (p *puller) announceDelivery(m *message) {
-	t := &p.turns
-	now := time.Now()
-	gap := now.Sub(t.lastDelivery)
-	t.lastDelivery = now
-	if p.idleness.activeUntil.Sub(now) > idleAfter/2 {
-		return
-	}
+// noteDelivery is called for a message that has no slot yet. It returns the announcement that tells the other nodes how many
+// of them should pull, unless they know that already.
+func (p *pace) noteDelivery(e *msgstore.Entry, l load) (announcement string) {
+	gap := l.now.Sub(p.turns.lastDelivery)
+	p.turns.lastDelivery = l.now
 
-	if !p.takesTurns() || p.exceedsTrickle(m, gap) {
-		p.announceActivity()
-	} else if t.trickleUntil.Sub(now) <= idleAfter/2 {
-		p.handleTrickle()
-		_ = p.q.NC.Publish(p.handoverSubject(), []byte(tricklePayload))
-	}
-}
-
-// exceedsTrickle reports whether a few nodes may not be enough, given a message that has no slot yet, and the time since the
-// previous one.
-func (p *puller) exceedsTrickle(m *message, gap time.Duration) bool {
-	busy := p.busySlots()
-	mayHaveBacklog := m.Behind > maxTrickleBacklog || m.crashes() > 0 // The server does not count redeliveries.
 	switch {
-	case mayHaveBacklog || busy+1 >= p.slots:
+	case p.isRecentlyActive(l.now):
+		return ""
+	case !p.takesTurns(l) || p.exceedsTrickle(e, gap, l):
+		return p.keepActive(l)
+	case p.turns.trickleUntil.Sub(l.now) > idleAfter/2:
+		return ""
+	}
+	p.beginTrickle(l)
+	return tricklePayload
+}
+
+// exceedsTrickle reports whether a few nodes may not be enough, given a message and the time since the previous one.
+func (p *pace) exceedsTrickle(e *msgstore.Entry, gap time.Duration, l load) bool {
+	mayHaveBacklog := e.Behind > maxTrickleBacklog || e.Deliveries > 1 // The server does not count redeliveries.
+	switch {
+	case mayHaveBacklog || l.busy+1 >= p.slots:
 		return true
-	case p.isActive():
+	case p.isActive(l.now):
 		return gap < minActiveGap
 	}
-	return gap < minTurnGap || busy-p.turns.busyAtStart > maxTrickleHandlers
+	return gap < minTurnGap || l.busy-p.turns.busyAtStart > maxTrickleHandlers
 }
 
-// handleTrickle handles the announcement of any node, including this one.
-func (p *puller) handleTrickle() {
-	p.turns.trickleUntil = time.Now().Add(idleAfter)
-	if p.turns.roundEnd == nil {
-		p.beginRound()
+func (p *pace) beginTrickle(l load) {
+	p.turns.trickleUntil = l.now.Add(idleAfter)
+	if p.turns.roundEnd.IsZero() {
+		p.beginRound(l)
 	}
 }
 
-// handleTurn handles the announcement of any node, including this one.
-func (p *puller) handleTurn() {
-	p.turns.isResting = true
-	p.beginRound()
-}
-
-func (p *puller) beginRound() {
+func (p *pace) beginRound(l load) {
 	t := &p.turns
-	nodes, _ := p.share()
-	t.isCandidate = rand.N(max(nodes, 1)) < turnCandidates
+	t.isCandidate = rand.N(max(p.countNodes(), 1)) < turnCandidates
 
 	delay := roundLength
 	if t.isCandidate {
 		delay = minTurnDelay + rand.N(turnDelaySpread)
-		if p.busySlots() > 0 { // Idle nodes go first.
+		if l.busy > 0 { // Idle nodes go first.
 			delay += turnDelaySpread
 		}
 	}
-	t.roundEnd = time.After(delay)
+	t.roundEnd = l.now.Add(delay)
 }
 
-// endRound is called if no other node has taken a turn in time.
-func (p *puller) endRound() {
+// endRoundIfDue ends a round in which no other node has taken a turn in time. If this node takes it, it returns the
+// announcement, and whether to cancel the watch first. canPull says that a request would be sent and served.
+func (p *pace) endRoundIfDue(l load, canPull bool) (announcement string, cancelWatch bool) {
 	t := &p.turns
-	t.roundEnd = nil
+	if !isDue(t.roundEnd, l.now) {
+		return "", false
+	}
+
+	t.roundEnd = time.Time{}
 	t.isResting = false
-	if !time.Now().Before(t.trickleUntil) {
-		return
+	if !l.now.Before(t.trickleUntil) {
+		return "", false
 	}
 
-	if t.isCandidate && p.mayTakeTurn() {
-		p.beginTurn()
-		_ = p.q.NC.Publish(p.handoverSubject(), []byte(turnPayload))
+	if t.isCandidate && canPull && l.busy < p.slots {
+		announcement = turnPayload
+		cancelWatch = p.isWatching
+		p.beginTurn(l)
 	}
-	p.beginRound()
+	p.beginRound(l)
+	return announcement, cancelWatch
 }
 
-func (p *puller) mayTakeTurn() bool {
-	mayPull := !p.leaving && !p.pullsSuspended && p.resumed() == nil && p.q.NC.IsConnected()
-	return mayPull && p.isServed() && p.busySlots() < p.slots
-}
-
-// isServed reports whether the consumer has answered the latest request. Only another request can change that.
-func (p *puller) isServed() bool { return p.unanswered.Load() == 0 && !p.isRepairing.Load() }
-
-func (p *puller) beginTurn() {
-	p.cancelWatch()
-	p.turns.ownUntil = time.Now().Add(pullExpiry)
-	p.turns.busyAtStart = p.busySlots()
-}
-
-// pullInTurns sends the request of this node's turn, if one is due. It returns false unless the node has a turn or rests.
-func (p *puller) pullInTurns() bool {
-	left := time.Until(p.turns.ownUntil)
-	switch {
-	case p.isActive():
-		return false
-	case left <= 0:
-		return p.turns.isResting && p.isServed()
-	}
-
-	if p.window.outstanding == 0 {
-		p.sendPull(1, left, 0)
-	}
-	return true
+func (p *pace) beginTurn(l load) {
+	p.isWatching = false
+	p.turns.ownUntil = l.now.Add(pullExpiry)
+	p.turns.busyAtStart = l.busy
 }

@@ -16,46 +16,45 @@ const (
 	maxWatchdogDelay = 30 * time.Second
 )
 
-// watchdogState is the watchdog of a puller. It looks for messages that NATS should have delivered: those behind a
-// consumer on a full server, and overdue ones in LATER or WAITS.
-type watchdogState struct {
+// watchdog looks for messages that NATS should have delivered: those behind a consumer on a full server, and overdue ones
+// in LATER or WAITS. Only the node that is responsible for a consumer checks it, and one check runs at a time.
+type watchdog struct {
 	checkOverdue func(context.Context) error // nil unless this node is responsible for LATER or WAITS
 	running      bool                        // whether a check is under way
 	nextCheck    time.Time                   // counted from the end of the previous one
 	failures     natsio.Failures
 }
 
-// runWatchdogIfDue starts a background check if this node is responsible for the consumer.
-func (p *puller) runWatchdogIfDue() {
-	w := &p.watchdog
-	if p.leaving || w.running || time.Now().Before(w.nextCheck) {
+// runIfDue starts a check in the background, which ends with leaveCtx.
+func (w *watchdog) runIfDue(leaveCtx context.Context, c *consumer, b *background) {
+	if w.running || time.Now().Before(w.nextCheck) {
 		return
 	}
-	if _, mine := p.share(); !mine {
-		*w = watchdogState{nextCheck: time.Now().Add(watchdogInterval)}
+	if _, mine := c.share(); !mine {
+		*w = watchdog{nextCheck: time.Now().Add(watchdogInterval)}
 		return
 	}
-	if natsio.PacerOf(p.q.NC).IsSlowing() && time.Since(w.nextCheck) < maxWatchdogDelay {
+	if natsio.PacerOf(c.q.NC).IsSlowing() && time.Since(w.nextCheck) < maxWatchdogDelay {
 		return
 	}
 
-	if w.checkOverdue == nil && (p.base == msgstore.Later || p.base == msgstore.Waits) {
-		w.checkOverdue = p.q.NewWatchdog(p.base).Check
+	if w.checkOverdue == nil && (c.base == msgstore.Later || c.base == msgstore.Waits) {
+		w.checkOverdue = c.q.NewWatchdog(c.base).Check
 	}
 	w.running = true
 	checkOverdue := w.checkOverdue
-	p.runInBackground(func(context.Context) error {
-		storage.ReplaceFrozenLeader(p.leaveCtx, p.q.JS, p.q.Log, p.stream, p.name())
+	b.run(func(context.Context) error {
+		storage.ReplaceFrozenLeader(leaveCtx, c.q.JS, c.q.Log, c.stream, c.name())
 		if checkOverdue == nil {
 			return nil
 		}
-		return checkOverdue(p.leaveCtx)
+		return checkOverdue(leaveCtx)
 	}, func(err error) {
 		w.running = false
 		w.nextCheck = time.Now().Add(watchdogInterval)
 		level := w.failures.Record(err)
-		if err != nil && p.leaveCtx.Err() == nil && p.q.NC.IsConnected() {
-			p.q.Log.Log(p.leaveCtx, level, "cannot check for overdue delayed messages and schedules; retrying", "err", err)
+		if err != nil && leaveCtx.Err() == nil && c.q.NC.IsConnected() {
+			c.q.Log.Log(leaveCtx, level, "cannot check for overdue delayed messages and schedules; retrying", "err", err)
 		}
 	})
 }

@@ -6,7 +6,15 @@ import (
 	"time"
 )
 
-// pullWindow tracks a puller's outstanding pull requests. It has no clock of its own: callers pass the time.
+const (
+	// pullExpiry is short so that the pull requests of a crashed node expire before it is declared dead.
+	pullExpiry = 4 * time.Second
+	// pullTimeout is when a request without any reply counts as lost.
+	pullTimeout = pullExpiry + pullExpiry/8
+)
+
+// pullWindow decides how many messages to ask for, and the outstanding pull requests. The busy slots and the outstanding
+// messages never exceed slots together, unless slots has shrunk. Callers pass the time.
 type pullWindow struct {
 	slots       int    // how many messages the puller wants to hold
 	promised    int    // the highest value of slots for which a request may still be pending

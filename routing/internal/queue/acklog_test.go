@@ -1,0 +1,51 @@
+package queue
+
+import (
+	"strconv"
+	"testing"
+)
+
+func TestAckLogKeepsRecentAcks(t *testing.T) {
+	for name, tt := range map[string]struct {
+		limit, forgetBefore int
+		want                string
+	}{
+		"all":           {limit: 4, want: "1234"},
+		"the latest":    {limit: 2, want: "34"},
+		"the young":     {limit: 4, forgetBefore: 2, want: "234"},
+		"none are left": {limit: 4, forgetBefore: 5},
+	} {
+		log := ackLog{limit: tt.limit}
+		for tick := 1; tick <= 4; tick++ {
+			log.remember(strconv.Itoa(tick), tick)
+		}
+		log.forgetBefore(tt.forgetBefore)
+
+		got := ""
+		for _, sent := range log.recent {
+			got += sent.subject
+		}
+		if got != tt.want {
+			t.Errorf("%s: it keeps %q, want %q", name, got, tt.want)
+		}
+	}
+}
+
+func TestAckLogConfirmsTheLatestAck(t *testing.T) {
+	var log ackLog
+	log.setLatest("a")
+	if first, second := log.takeUntried(), log.takeUntried(); first != "a" || second != "" {
+		t.Errorf("takeUntried() = %q and then %q, want a and then nothing", first, second)
+	}
+
+	log.setLatest("b")
+	log.noteConfirmed("a")
+	if log.latest != "b" {
+		t.Errorf("after an earlier confirmation, latest = %q, want b", log.latest)
+	}
+
+	log.noteConfirmed("b")
+	if log.latest != "" {
+		t.Errorf("after its confirmation, latest = %q, want nothing", log.latest)
+	}
+}
