@@ -88,7 +88,8 @@ func (s *Store) CreateAll(ctx context.Context, records []*jobrecord.Record) []wr
 	return attempts
 }
 
-// newEntry returns the conditional write of a record.
+// newEntry returns the conditional write of a record. It has no deduplication ID, which every replica would have to store
+// and index, because it is never repeated after a lost reply.
 func (s *Store) newEntry(r *jobrecord.Record) (*nats.Msg, error) {
 	if usesParts(r) {
 		return nil, errUsesParts
