@@ -171,8 +171,8 @@ func (b *batch) createAndSendAll(ctx context.Context, starts []*batchedStart) {
 	for n, s := range starts {
 		records[n] = s.record
 	}
-	var created []*batchedStart
-	var messages []jobrecord.Message
+	created := make([]*batchedStart, 0, len(starts))
+	messages := make([]jobrecord.Message, 0, len(starts))
 	for n, attempt := range b.records.CreateAll(ctx, records) {
 		s := starts[n]
 		s.lost = attempt.Lost()
