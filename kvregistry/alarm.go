@@ -3,6 +3,10 @@ package kvregistry
 import (
 	"context"
 	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natsio/natsconn"
 )
 
 // alarm is a timer that keeps running while the machine is suspended. Without one, a node must poll its lease.
@@ -14,22 +18,32 @@ type alarm interface {
 	close()
 }
 
-// runAlarm replaces the polling of the lease with an alarm until the registry stops, if the system has one.
-func (l *ownLease) runAlarm() {
-	start := time.Now()
-	a := openAlarm()
-	if a == nil {
-		return
+// openAlarm returns the alarm that suits a connection, or nil. Waiting for a timer of the kernel blocks a goroutine as
+// reading from a socket does, which a program that keeps its I/O in memory may not allow.
+func openAlarm(nc *nats.Conn) alarm {
+	switch {
+	case natsconn.UsesSockets(nc):
+		return openKernelAlarm()
+	case natsconn.IsIsolated(nc):
+		return make(silentAlarm)
+	default:
+		return nil
 	}
-
-	// The clock of testing/synctest does not advance during a system call, so waiting for the alarm would stop it forever.
-	if isFakeTime := time.Since(start) == 0; isFakeTime {
-		a.close()
-		return
-	}
-	l.followAlarm(a)
 }
 
+// silentAlarm never rings. It is for a cluster within one process, whose members are all suspended together, so that
+// none can declare another dead meanwhile.
+type silentAlarm chan struct{}
+
+func (silentAlarm) set(func() time.Duration) bool { return true }
+func (a silentAlarm) close()                      { close(a) }
+
+func (a silentAlarm) wait() bool {
+	<-a
+	return false
+}
+
+// followAlarm replaces the polling of the lease with an alarm until the registry stops.
 func (l *ownLease) followAlarm(a alarm) {
 	l.replaceAlarm(a)
 	defer l.replaceAlarm(nil)

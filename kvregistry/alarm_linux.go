@@ -13,8 +13,8 @@ type bootAlarm struct {
 	fd   uintptr
 }
 
-// openAlarm returns nil if the kernel refuses the timer.
-func openAlarm() alarm {
+// openKernelAlarm returns nil if the kernel refuses the timer.
+func openKernelAlarm() alarm {
 	fd, _, errno := syscall.RawSyscall(syscall.SYS_TIMERFD_CREATE, clockBoottime, syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
 	if errno != 0 {
 		return nil

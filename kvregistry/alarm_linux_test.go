@@ -10,9 +10,9 @@ import (
 func TestBootAlarmRingsAtItsLatestDeadline(t *testing.T) {
 	natstest.Scenario(t)
 	const delay = 50 * time.Millisecond
-	a := openAlarm()
+	a := openKernelAlarm()
 	if a == nil {
-		t.Fatal("openAlarm() = nil, want an alarm")
+		t.Fatal("openKernelAlarm() = nil, want an alarm")
 	}
 	closing := time.AfterFunc(time.Minute, a.close)
 

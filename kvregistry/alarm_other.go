@@ -2,4 +2,4 @@
 
 package kvregistry
 
-func openAlarm() alarm { return nil }
+func openKernelAlarm() alarm { return nil }

@@ -7,6 +7,7 @@
 //   - quorum.go decides when to leave a server that has no quorum, and move.go finds another one.
 //   - tokens.go tries two tokens during a rotation.
 //   - url.go validates URLs and hides their credentials, and remote.go tells whether a server shares the machine.
+//   - transport.go tells whether a connection uses sockets, and whether other processes can reach its server.
 //   - capacity.go checks that the server accepts enough subscriptions, and hub.go multiplexes subjects over few of
 //     them.
 //   - log.go logs disconnects, reconnects and asynchronous errors.
