@@ -207,7 +207,7 @@ func (w *world) checkReady(p *process) error {
 
 // joinUnderRun is like Node.Join, and makes p.shutDown cancel the context of Node.Run.
 func (w *world) joinUnderRun(ctx context.Context, p *process) error {
-	running, cancel := context.WithCancel(context.Background())
+	running, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	joined, returned := make(chan struct{}), make(chan struct{})
 	var err error
 	go func() {

@@ -152,7 +152,12 @@ func (b bug) makeProgram(root string, seed uint64) (program.Program, error) {
 	if err != nil {
 		return program.Program{}, err
 	}
-	return program.Generate(seed, features), nil
+
+	// These two change the timing of a whole run, so a bug gets them only if it asks for them.
+	p := program.Generate(seed, features)
+	p.Alarms = p.Alarms && strings.Contains(b.features, "alarm")
+	p.Turns = p.Turns && strings.Contains(b.features, "turns")
+	return p, nil
 }
 
 // listBrokenRules returns the rules that a program breaks with the bug, but not without it. A run without a verdict

@@ -83,6 +83,20 @@ func ReportInput(ctx context.Context, contentType string, data []byte) {
 	}
 }
 
+type turnsKey struct{}
+
+// WithMaxNodesWithoutTurns returns a context for Join, under which the nodes of a work queue take turns at pulling if there
+// are more than the given number. It is for the simulator, whose clusters are far smaller than the real threshold.
+func WithMaxNodesWithoutTurns(ctx context.Context, nodes int) context.Context {
+	return context.WithValue(ctx, turnsKey{}, nodes)
+}
+
+// MaxNodesWithoutTurns returns the number from [WithMaxNodesWithoutTurns], or 0.
+func MaxNodesWithoutTurns(ctx context.Context) int {
+	nodes, _ := ctx.Value(turnsKey{}).(int)
+	return nodes
+}
+
 type production struct{}
 
 func (production) Now() time.Time                                { return time.Now() }

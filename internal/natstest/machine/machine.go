@@ -23,6 +23,8 @@ type Machine struct {
 	ClockOffset time.Duration
 	// Cores, if set, is what runtime.GOMAXPROCS reports. All goroutines still run on one thread.
 	Cores int
+	// HasAlarm gives the nodes a timer that counts suspensions, as Linux does, so that they do not poll their leases.
+	HasAlarm bool
 	// AwaitDisk, if set, is called before each os.File.WriteAt, and blocks while the disk hangs.
 	AwaitDisk func()
 }
@@ -33,6 +35,9 @@ func Enter(m Machine) (leave func()) {
 	setCurrent(m)
 	return func() { setCurrent(previous) }
 }
+
+// HasAlarm returns Machine.HasAlarm for the calling goroutine.
+func HasAlarm() bool { return current().HasAlarm }
 
 // TrueTime returns the time of a correct wall clock, on any machine.
 func TrueTime() time.Time { return time.Now().Round(0).Add(-current().ClockOffset) }

@@ -150,5 +150,7 @@ func (s *shrinker) simplifyWorld() {
 	s.attempt(func(p *Program) { p.Clocks = nil })
 	s.attempt(func(p *Program) { p.Subscriber = "" })
 	s.attempt(func(p *Program) { p.NoExitProof = false })
+	s.attempt(func(p *Program) { p.Alarms = false })
+	s.attempt(func(p *Program) { p.Turns = false })
 	s.attempt(func(p *Program) { p.Links = nil })
 }

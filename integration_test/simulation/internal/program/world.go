@@ -23,6 +23,10 @@ type World struct {
 	Subscriber string `json:",omitempty"`
 	// NoExitProof makes a crash look like a lost connection, as it does on NATS without accounts.
 	NoExitProof bool `json:",omitempty"`
+	// Alarms gives the members the timer of Linux for their leases, which they otherwise poll.
+	Alarms bool `json:",omitempty"`
+	// Turns makes two members of a work queue take turns at pulling, as more than 32 do. It needs Servers.
+	Turns bool `json:",omitempty"`
 }
 
 // NeedsMachines reports whether the program runs only on the patched runtime.
@@ -74,6 +78,8 @@ const (
 	useClocks     = "clock"
 	useSubscriber = "subscriber"
 	useNoProof    = "unproven"
+	useAlarms     = "alarm"
+	useTurns      = "turns"
 	useContention = "contend" // All processes act on one job at the same time.
 )
 
@@ -87,6 +93,8 @@ func listWorldChances() map[string]int {
 		useClocks:            15,
 		useSubscriber:        15,
 		useNoProof:           30,
+		useAlarms:            60,
+		useTurns:             50,
 		string(SplitServers): 70,
 		useContention:        35,
 		string(Grow):         25,
@@ -169,6 +177,8 @@ func (g *generator) chooseMachines() {
 		p.Subscriber = pick(g, ">", ">", "catga.>")
 	}
 	p.NoExitProof = g.on[useNoProof]
+	p.Alarms = g.on[useAlarms]
+	p.Turns = g.on[useTurns] && p.Servers > 0 && p.Nodes > 1
 }
 
 // varyFault turns some of the faults into those of the world.
