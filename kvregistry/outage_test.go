@@ -31,7 +31,7 @@ func interrupt(nodes []linkedNode, fault func(*testbed.Link), length time.Durati
 	}
 	for began := time.Now(); time.Since(began) < length; {
 		for _, n := range nodes {
-			n.pacer.RecordFailure() // The application's requests fail too.
+			n.pacer.Pause(n.ctx, time.Now()) // The application's requests fail too.
 		}
 		time.Sleep(time.Second) // The time is fake.
 	}

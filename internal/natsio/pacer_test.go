@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-const testFailover = FailoverElections * time.Second
+const testFailover = failoverElections * time.Second
 
 func newPacer(members int) *Pacer {
 	p := &Pacer{}
@@ -90,7 +90,7 @@ func TestPacerSlowsOnlyALastingOutageOfALargeCluster(t *testing.T) {
 		p.SetMembers(p, 1000)
 
 		Sleep(ctx, 2*failureGap)
-		p.RecordFailure()
+		p.extendFailures(0)
 		expect(ctx, "at the start of the next outage", false)
 	})
 }

@@ -76,7 +76,7 @@ func ConfirmMissing(ctx context.Context, nc *nats.Conn, stream string, request f
 		err := request()
 		if natsio.Code(err) == codeNoLeader {
 			losses := LossDetectorOf(nc)
-			losses.recordWait()
+			losses.Pacer().RecordNoLeader()
 
 			r := readerOf(nc, stream)
 			r.searchFrozen(ctx, time.Since(asked))

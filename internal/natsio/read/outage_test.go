@@ -12,28 +12,11 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-func TestOutageBackoff(t *testing.T) {
-	at := func(second int) time.Time { return time.Unix(int64(1000+second), 0) }
-	var o outage
-	for second, want := range []int{0, 0, 0, 0, 1, 2, 3, 3} {
-		o.recordWait(at(second))
-		o.recordQuorum(at(-1)) // A leader that is cut off still reports its last contact.
-		if got := o.backoff(at(second), time.Second); got != time.Duration(want)*time.Second {
-			t.Errorf("backoff after %d s = %v, want %d s", second, got, want)
-		}
-	}
-
-	o.recordWait(at(60))
-	if got := o.backoff(at(60), time.Second); got != 0 {
-		t.Errorf("backoff at the start of a later failover = %v, want 0", got)
-	}
-}
-
 func TestPollsBackOffUntilALeaderAnswers(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		nc := natstest.Memory(t).Dial(t)
 		d := LossDetectorOf(nc)
-		d.setElectionTimeout(time.Second)
+		d.Pacer().SetElectionTimeout(time.Second)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		for name, ctx := range map[string]context.Context{"plain": ctx, "urgent": Urgently(ctx)} {
@@ -61,7 +44,7 @@ func TestPollsBackOffUntilALeaderAnswers(t *testing.T) {
 func TestRetriesOfNoLeaderBackOff(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		nc := natstest.Memory(t).Dial(t)
-		LossDetectorOf(nc).setElectionTimeout(time.Second)
+		natsio.PacerOf(nc).SetElectionTimeout(time.Second)
 		countAttempts := func(period time.Duration) (attempts int) {
 			ctx, cancel := context.WithTimeout(t.Context(), period)
 			defer cancel()

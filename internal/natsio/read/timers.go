@@ -85,7 +85,7 @@ func (c *timerCache) describeConnected(ctx context.Context, nc *nats.Conn) conne
 	}
 	metadata := user.ServerMetadata
 	own = connectedServer{id: id, timeout: wire.ElectionTimeoutOf(metadata), isStock: !wire.IsEmbeddedServer(metadata)}
-	LossDetectorOf(nc).setElectionTimeout(own.timeout)
+	natsio.PacerOf(nc).SetElectionTimeout(own.timeout)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.own = own
