@@ -9,13 +9,9 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 )
 
-const (
-	firstListTimeout = 5 * time.Second // the default of nats.go for a context without a deadline
-
-	// maxFullServers is how many full servers a stream can have beside a working quorum. Each steps down when it refuses a
-	// write, so the next attempt reaches another one.
-	maxFullServers = 2
-)
+// maxFullServers is how many full servers a stream can have beside a working quorum. Each steps down when it refuses a write,
+// so the next attempt reaches another one.
+const maxFullServers = 2
 
 // nextStep is what follows an attempt.
 type nextStep int
@@ -33,20 +29,11 @@ type attempts struct {
 	fullServers int
 }
 
-func newAttempts(o RetryOption) attempts {
-	if o.style == onlyUnanswered {
-		return attempts{RetryOption: o, timeout: firstListTimeout}
-	}
-	return attempts{RetryOption: o, timeout: RequestTimeout}
-}
-
 func (a *attempts) run(ctx context.Context, request func(context.Context) error) (nextStep, error) {
-	switch a.style {
-	case manyRequests:
+	switch {
+	case a.isOperation:
 		return runOperation(ctx, request)
-	case onlyUnanswered:
-		return a.runList(ctx, request)
-	case watchedWrite:
+	case a.watcher != nil:
 		return a.runWrite(ctx, request)
 	default:
 		return a.runRequest(ctx, request)
@@ -58,7 +45,7 @@ func (a *attempts) runRequest(ctx context.Context, request func(context.Context)
 	defer cancel()
 
 	err := request(attempt)
-	if a.style == largeReply && attempt.Err() != nil {
+	if a.growsTimeout && attempt.Err() != nil {
 		a.timeout = min(2*a.timeout, defaultRetryTimeout)
 	}
 	return a.judgeResult(err), err
@@ -77,20 +64,6 @@ func (a *attempts) runWrite(ctx context.Context, write func(context.Context) err
 		return retryNow, fmt.Errorf("%w on %s (%w)", ErrNoAnswer, a.subject, context.DeadlineExceeded)
 	}
 	return a.judgeResult(err), err
-}
-
-func (a *attempts) runList(ctx context.Context, list func(context.Context) error) (nextStep, error) {
-	attempt, cancel := context.WithTimeout(ctx, a.timeout)
-	defer cancel()
-
-	err := list(attempt)
-	isUnanswered := err != nil && attempt.Err() != nil && !IsPermanent(err)
-	if !isUnanswered || ctx.Err() != nil {
-		return finish, err
-	}
-
-	a.timeout *= 2
-	return retryNow, err
 }
 
 func runOperation(ctx context.Context, operation func(context.Context) error) (nextStep, error) {
@@ -120,7 +93,7 @@ func (a *attempts) judgeResult(err error) nextStep {
 
 // minDelay returns the least delay after a failed attempt.
 func (a *attempts) minDelay(ctx context.Context) time.Duration {
-	if a.style != watchedWrite {
+	if a.watcher == nil {
 		return 0
 	}
 	return a.watcher.RetryDelay(ctx)

@@ -32,14 +32,10 @@ func Retry(ctx context.Context, nc *nats.Conn, request func(context.Context) err
 	}
 
 	_, hasDeadline := ctx.Deadline()
-	if o.style == onlyUnanswered && !hasDeadline {
-		return request(ctx)
-	}
-
 	began := time.Now()
-	attempts := newAttempts(o)
+	attempts := attempts{RetryOption: o, timeout: RequestTimeout}
 	retries := Retries{First: RetryDelay, Max: RetryDelay, attemptAt: began}
-	if o.style == manyRequests {
+	if o.isOperation {
 		retries.Max = maxOperationDelay
 	}
 
@@ -66,34 +62,22 @@ func Retry(ctx context.Context, nc *nats.Conn, request func(context.Context) err
 
 // RetryOption adapts [Retry] to a request for which the default does not work.
 type RetryOption struct {
-	style   retryStyle
-	watcher WriteWatcher
-	subject string
+	growsTimeout bool
+	isOperation  bool
+	watcher      WriteWatcher
+	subject      string
 }
 
-type retryStyle int
-
-const (
-	largeReply retryStyle = iota + 1
-	manyRequests
-	onlyUnanswered
-	watchedWrite
-)
-
 // LargeReply doubles the timeout after each attempt that times out.
-func LargeReply() RetryOption { return RetryOption{style: largeReply} }
+func LargeReply() RetryOption { return RetryOption{growsTimeout: true} }
 
 // ManyRequests is for an operation whose requests have their own timeouts. Its attempts have none, and back off
 // exponentially. See also [FailFast].
-func ManyRequests() RetryOption { return RetryOption{style: manyRequests} }
-
-// OnlyUnanswered repeats a read only if it gets no answer, so that one lost request does not take the whole deadline of
-// ctx. The timeout doubles, because the answer may be a long list. Without a deadline, there is one attempt.
-func OnlyUnanswered() RetryOption { return RetryOption{style: onlyUnanswered} }
+func ManyRequests() RetryOption { return RetryOption{isOperation: true} }
 
 // WatchedWrite repeats a write to subject as soon as w aborts it.
 func WatchedWrite(w WriteWatcher, subject string) RetryOption {
-	return RetryOption{style: watchedWrite, watcher: w, subject: subject}
+	return RetryOption{watcher: w, subject: subject}
 }
 
 // WriteWatcher tracks pending writes, and aborts those that it knows to be lost.

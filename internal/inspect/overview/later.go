@@ -116,11 +116,7 @@ func (r laterReader) addDue(ctx context.Context, due waiting.Backlogs, stream, f
 	default:
 		next = c.Delivered.Stream + 1
 	}
-	var info *jetstream.StreamInfo
-	err := natsio.Retry(ctx, r.js.Conn(), func(ctx context.Context) (err error) {
-		info, err = read.Info(ctx, r.js, stream, filter)
-		return err
-	}, natsio.OnlyUnanswered())
+	info, err := read.InfoUntilAnswered(ctx, r.js, stream, filter)
 	if err != nil {
 		return err
 	}

@@ -6,10 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/nats-io/nats.go/jetstream"
-
 	"github.com/catga/catga-go/internal/inspect/waiting"
-	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/wire"
@@ -129,11 +126,7 @@ func (k *Keys) countKeyed(ctx context.Context) (map[string]waiting.Backlog, erro
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	var info *jetstream.StreamInfo
-	err := natsio.Retry(ctx, k.js.Conn(), func(ctx context.Context) (err error) {
-		info, err = read.Info(ctx, k.js, k.stream, ">")
-		return err
-	}, natsio.OnlyUnanswered())
+	info, err := read.InfoUntilAnswered(ctx, k.js, k.stream, ">")
 	if err != nil {
 		return nil, err
 	}
