@@ -149,6 +149,8 @@ func TestSuspiciousDeclarationsWarn(t *testing.T) {
 		declare(canary, "@weekly", "")
 		time.Sleep(time.Minute) // The nodes no longer count as starting.
 		declare(stable, "@daily", "")
+		declare(canary, "0 16 */2 * 6", "cron of Linux")
+		declare(canary, "0 16 1-31/2 * 6", "")
 		for range 10 {
 			declare(stable, "0 12 * * ? *", "AWS")
 		}

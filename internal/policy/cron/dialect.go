@@ -17,6 +17,19 @@ func LooksLikeAWS(spec string) bool {
 	return len(words) == len(cronFields) && (words[hour] == "?" || words[month] == "?")
 }
 
+// JoinsDaysUnlikeLinux reports whether a result of [Parse] has two day fields of which a date must match only one here, but
+// both in the cron of Linux and BSD. That cron takes any field that begins with a star for unrestricted, including */2.
+func JoinsDaysUnlikeLinux(line string) bool {
+	words := strings.Fields(line)
+	if len(words) != len(cronFields) {
+		return false
+	}
+
+	day, weekday := words[3], words[5]
+	beginsWithStar := strings.HasPrefix(day, "*") || strings.HasPrefix(weekday, "*")
+	return beginsWithStar && !isWildcard(day) && !isWildcard(weekday)
+}
+
 // zoneWord matches IANA names, common abbreviations and offsets. It matches no valid field, such as SAT or mon/2.
 var zoneWord = regexp.MustCompile(`^(?:CRON_TZ=|TZ=)?` +
 	`([A-Za-z]+/[A-Za-z][\w/+-]*|(?i:UTC|GMT)(?:[+-][\d:]+)?|[A-Z]{1,2}[SDE]T|[+-]\d\d:?\d\d)$`)

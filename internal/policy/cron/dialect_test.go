@@ -19,6 +19,22 @@ func TestLooksLikeAWS(t *testing.T) {
 	}
 }
 
+func TestJoinsDaysUnlikeLinux(t *testing.T) {
+	for spec, want := range map[string]bool{
+		"0 16 */2 * 6": true, "0 0 1-7 * */7": true, "0 0 */2 * */2": true, "0 0 16 */2,10 * sat": true, "TZ=UTC 0 16 */2 * 0-6": true,
+		"0 16 */2 * *": false, "0 16 */2 * ?": false, "0 16 */1 * 6": false, "0 16 1-31/2 * 6": false, "*/5 */2 1 */3 6": false,
+		"@daily": false, "@every 5m": false,
+	} {
+		line, _, err := Parse(spec, "")
+		if err != nil {
+			t.Fatalf("Parse(%q) = %v, want nil", spec, err)
+		}
+		if got := JoinsDaysUnlikeLinux(line); got != want {
+			t.Errorf("JoinsDaysUnlikeLinux(%q) = %v, want %v", line, got, want)
+		}
+	}
+}
+
 func TestTrailingZoneSuggestsIn(t *testing.T) {
 	for spec, want := range map[string]bool{
 		"0 3 * * * Europe/Berlin": true, "0 0 3 * * * UTC": true, "0 3 * * mon CEST": true, "@daily TZ=Asia/Tokyo": true,

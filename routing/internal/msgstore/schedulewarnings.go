@@ -30,6 +30,14 @@ func (s *Store) ReportAWSDialect(name, spec string) {
 		"schedule", name, "spec", spec, "fix", "remove the last field (the year), and write weekdays as names")
 }
 
+// ReportSteppedDay warns that a schedule fires on more days than the same line of a crontab.
+func (s *Store) ReportSteppedDay(name, spec string) {
+	s.warnAboutDeclaration(&s.dialectWarnings,
+		"cron expression fires on every date that matches the day or the weekday, whereas the cron of Linux would require both",
+		"schedule", name, "spec", spec,
+		"fix", "to require both, keep one of the two fields and check the other in the handler; otherwise write */2 as a range, as in 1-31/2")
+}
+
 func (s *Store) warnAboutDeclaration(count *atomic.Int64, msg string, attrs ...any) {
 	switch n := count.Add(1); {
 	case n < maxDeclarationWarnings:
