@@ -47,7 +47,7 @@ var (
 	ErrDuplicate = outcome.ErrDuplicate
 	// ErrNotDelayed means that Cancel found no pending delayed message with the ID.
 	ErrNotDelayed = outcome.ErrNotDelayed
-	// ErrSchedule means that a schedule spec or time zone is invalid.
+	// ErrSchedule means that the name, spec or time zone of a schedule is invalid.
 	ErrSchedule = outcome.ErrSchedule
 	// ErrNoSchedule means that no schedule has the given name.
 	ErrNoSchedule = outcome.ErrNoSchedule

@@ -158,6 +158,15 @@ func TestSuspiciousDeclarationsWarn(t *testing.T) {
 	})
 }
 
+func TestLongScheduleNameIsAnInvalidSchedule(t *testing.T) {
+	clustertest.FakeTime(t, func(t *testing.T) {
+		n := clustertest.New(t).Join(cluster.Config{}, nil)
+		if err := n.Schedule(t.Context(), strings.Repeat("日", 30), "@daily", tenantDigest{}); !errors.Is(err, cluster.ErrSchedule) {
+			t.Errorf("Schedule() = %v, want ErrSchedule", err)
+		}
+	})
+}
+
 func TestManySchedulesAreReadInBatches(t *testing.T) {
 	natstest.Heavy(t)
 	clustertest.FakeTime(t, func(t *testing.T) {

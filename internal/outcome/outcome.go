@@ -39,7 +39,7 @@ var (
 	ErrDuplicate = WithStatus(http.StatusConflict, "a message with this id is already stored")
 	// ErrNotDelayed means that no delayed message with the ID is pending.
 	ErrNotDelayed = WithStatus(http.StatusNotFound, "no delayed message with this id")
-	// ErrSchedule means that a schedule spec or time zone is invalid.
+	// ErrSchedule means that the name, spec or time zone of a schedule is invalid.
 	ErrSchedule = WithStatus(http.StatusBadRequest, "invalid schedule")
 	// ErrNoSchedule means that no schedule has the given name.
 	ErrNoSchedule = WithStatus(http.StatusNotFound, "no such schedule")
