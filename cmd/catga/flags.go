@@ -59,6 +59,24 @@ func noEmptyArgs(_ *cobra.Command, args []string) error {
 	return nil
 }
 
+// addUsageToErrors makes a command and all below it show their usage when they reject their arguments.
+func addUsageToErrors(c *cobra.Command) {
+	for _, child := range c.Commands() {
+		addUsageToErrors(child)
+	}
+
+	check := c.Args
+	if check == nil || c.HasSubCommands() { // The error of a parent names the unknown command.
+		return
+	}
+	c.Args = func(c *cobra.Command, args []string) error {
+		if err := check(c, args); err != nil {
+			return fmt.Errorf("%w; usage: %s", err, c.UseLine())
+		}
+		return nil
+	}
+}
+
 // printWarning writes a warning to standard error, where it does not disturb JSON output.
 func printWarning(c *cobra.Command, format string, args ...any) {
 	newPrinter(c.ErrOrStderr()).printLine("catga: warning: %s", sanitize(fmt.Sprintf(format, args...)))

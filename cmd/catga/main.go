@@ -145,6 +145,7 @@ unreachable or has no quorum, or the cluster does not exist.`,
 	add("run", "Servers and tools:",
 		newDemo(), newServe(t), newBackup(t), newRestore(t), newReplicate(t), newRemove(t), newPermissions(t),
 		newVersion(t))
+	addUsageToErrors(root)
 	root.SetHelpCommandGroupID("run")
 	root.SetCompletionCommandGroupID("run")
 	return root
