@@ -32,6 +32,6 @@ func TestScheduleIsPausedAndResumed(t *testing.T) {
 
 	s.want(t, 0, `^Resumed acme.com`, "schedules", "resume", "acme.com")
 	s.want(t, 0, `waiting\s*$`, "status")
-	s.want(t, 2, `no such schedule`, "schedules", "pause", "acme")
+	s.want(t, 2, `no such schedule: "acme"`, "schedules", "pause", "acme")
 	s.want(t, 2, `received 2; usage: catga schedules pause NAME`, "schedules", "pause", "acme", "com")
 }
