@@ -20,7 +20,8 @@ func (s *store) warnOfEndedID(j *record) {
 	attrs := []any{"id", j.ID, "kind", j.Kind, "state", string(j.State), "suppressed", suppressed}
 	if j.State == jobrecord.Done {
 		s.node.Config().Log.Warn("nothing runs, because the job with this ID has ended: "+
-			"use a new ID for new work, or start the ID with jobs.Coalesce or jobs.Reusable", attrs...)
+			"that is expected if an earlier request is being repeated; "+
+			"for new work, use a new ID, or start the ID with jobs.Coalesce or jobs.Reusable", attrs...)
 		return
 	}
 	s.node.Config().Log.Warn("nothing runs, because the job with this ID has ended without success: "+
