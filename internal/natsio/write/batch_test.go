@@ -58,7 +58,14 @@ func TestWriteAllKeepsOrderAndReportsDuplicates(t *testing.T) {
 	var last uint64
 	for _, isAtomic := range []bool{false, true} {
 		var g GroupCommit
-		g.verdict.Store(&verdict{isAtomic: isAtomic, expires: time.Now().Add(time.Hour)})
+		known := speed{server: js.Conn().ConnectedServerId(), expires: time.Now().Add(time.Hour)}
+		if isAtomic {
+			known.perWrite = time.Millisecond
+		} else {
+			known.recordExpires = known.expires // No measurement beats a record of 0.
+		}
+		g.speed.Store(&known)
+
 		for round := range 2 { // In the second round, every tenth ID repeats one of the first.
 			var ms []*nats.Msg
 			for i := range 3 * sampleSize {

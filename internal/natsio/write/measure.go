@@ -8,7 +8,6 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/read"
 )
 
@@ -22,50 +21,67 @@ func syncsBatchOnce(nc *nats.Conn) bool {
 // isStandalone reports whether nc is connected to a server that is neither part of a cluster nor a leaf node.
 func isStandalone(nc *nats.Conn) bool { return read.IsSingleServer(nc) && nc.IsConnected() }
 
-// reachVerdict reports whether the stream gains from atomic batches. If that depends on how slow individual writes are, it
-// stores the sample, and returns those attempts.
-func (g *GroupCommit) reachVerdict(ctx context.Context, nc *nats.Conn, sample []*nats.Msg) (isAtomic bool, _ []Attempt) {
-	last := g.verdict.Load()
-	if last.isCurrent(time.Now()) && !last.isTentative {
-		return last.isAtomic, nil
+// loadSpeed returns what is known about the server of nc, which may be nothing.
+func (g *GroupCommit) loadSpeed(nc *nats.Conn) speed {
+	server := nc.ConnectedServerId()
+	if s := g.speed.Load(); s != nil && s.server == server {
+		return *s
 	}
-	if isRecent := syncsBatchOnce(nc); !isRecent || !isStandalone(nc) {
-		g.verdict.Store(&verdict{isAtomic: isRecent, expires: time.Now().Add(flight.VerdictLifetime)})
-		return isRecent, nil
-	}
-	stopPing := startPing(ctx, nc)
-	attempts, replies := storeAndTime(ctx, nc, sample)
-	next := last.afterSample(replies, stopPing(), time.Now())
-	if !slices.ContainsFunc(attempts, func(a Attempt) bool { return a.Seq == 0 }) { // A refusal needs no sync.
-		g.verdict.Store(next)
-	}
-	return next.isAtomic, attempts
+	return speed{server: server}
 }
 
-// publishAlone calls publish. If enough writes are ahead of it to show a slow disk, it also renews an expired verdict. That
-// delays no write, whereas a sample would have to be collected first.
+// storeAndMeasure is storePipelined for a group on a single server, whose speed it records.
+func (g *GroupCommit) storeAndMeasure(ctx context.Context, nc *nats.Conn, ms []*nats.Msg) []Attempt {
+	last := g.loadSpeed(nc)
+	stopPing := startPing(ctx, nc)
+	attempts, took := storeAndTime(ctx, nc, ms)
+	next := last.afterGroup(len(ms), took, stopPing(), time.Now())
+
+	isNotStored := func(a Attempt) bool { return a.Seq == 0 }
+	switch {
+	case !slices.ContainsFunc(attempts, isNotStored): // A refusal needs no sync.
+		g.speed.Store(&next)
+	case ctx.Err() != nil: // The server may have become too slow for a pipelined group, so the next one takes a sample.
+		g.speed.Store(nil)
+	}
+	return attempts
+}
+
+// publishAlone calls publish. If enough writes are ahead of it to show a slow disk, it also renews an expired measurement.
+// That delays no write, whereas a sample would have to be collected first.
 func (g *GroupCommit) publishAlone(
 	ctx context.Context, nc *nats.Conn, publish func(lost error) (uint64, error), lost error,
 ) (uint64, error) {
-	endedBefore := g.ended.Load()
-	ahead := g.begun.Add(1) - 1 - endedBefore
-	defer g.ended.Add(1)
-	last := g.verdict.Load()
-	isDue := ahead >= busyWrites && !last.isCurrent(time.Now()) && isStandalone(nc)
+	others := g.inFlight.Add(1) - 1
+	defer g.inFlight.Add(-1)
+	publishAndCount := func() (uint64, error) {
+		seq, err := publish(lost)
+		if err == nil { // A refusal needs no sync.
+			g.stored.Add(1)
+		}
+		return seq, err
+	}
+
+	known := g.speed.Load()
+	isDue := others >= busyWrites && (known == nil || time.Now().After(known.expires)) && isStandalone(nc)
 	if !isDue || !g.isTiming.CompareAndSwap(false, true) {
-		return publish(lost)
+		return publishAndCount()
 	}
 	defer g.isTiming.Store(false)
-	w := timedWrite{start: time.Now(), begun: g.begun.Load()}
+
+	last := g.loadSpeed(nc)
+	w := timedWrite{start: time.Now(), inFlight: g.inFlight.Load(), storedAtStart: g.stored.Load()}
 	stopPing := startPing(ctx, nc)
-	seq, err := publish(lost)
-	w.ended = g.ended.Load()
+	seq, err := publishAndCount()
+	w.storedAtEnd = g.stored.Load()
 	w.end = time.Now()
-	w.ahead = max(ahead, w.ended-endedBefore) // Writes that began later can have been sent earlier.
+
 	next := last.afterWrite(w, stopPing())
-	next.isAtomic = next.isAtomic && syncsBatchOnce(nc)
+	if !syncsBatchOnce(nc) {
+		next.perWrite = 0 // Waiting for a group would save no sync.
+	}
 	if err == nil {
-		g.verdict.CompareAndSwap(last, next) // A sample that was taken meanwhile is more reliable.
+		g.speed.CompareAndSwap(known, &next) // A group that was measured meanwhile is more reliable.
 	}
 	return seq, err
 }
