@@ -11,15 +11,20 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 )
 
-// maxBackoff caps the exponential backoff after a conflict. It is long enough for hundreds of processes to update one key
-// concurrently without timing out.
-const maxBackoff = 500 * time.Millisecond
+const (
+	// maxBackoff caps the backoff after a conflict. It is long enough for hundreds of processes to update one key
+	// concurrently without timing out.
+	maxBackoff = 500 * time.Millisecond
+	// priorityAge is the age from which a call backs off less than younger ones.
+	priorityAge = 500 * time.Millisecond
+)
 
 var errConflict = errors.New("too many concurrent changes of this key")
 
 // retryConflicts calls attempt, which reads subjects and writes them conditionally, until it returns anything but errConflict.
 // All callers list the subjects in the same order, so none waits in a cycle.
 func (b *bucket) retryConflicts(ctx context.Context, subjects []string, attempt func(context.Context) error) error {
+	called := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 
@@ -31,13 +36,35 @@ func (b *bucket) retryConflicts(ctx context.Context, subjects []string, attempt 
 		}
 	}
 
-	conflicts := natsio.Retries{First: time.Millisecond, Max: maxBackoff}
-	for {
+	for conflicts := 1; ; conflicts++ {
+		start := time.Now()
 		err := attempt(ctx)
-		if !errors.Is(err, errConflict) || !natsio.Sleep(ctx, rand.N(conflicts.Next(ctx))) {
+		if !errors.Is(err, errConflict) {
+			return err
+		}
+
+		limit := limitBackoff(conflicts, time.Since(start), time.Since(called))
+		if !natsio.Sleep(ctx, rand.N(limit)) {
 			return err
 		}
 	}
+}
+
+// limitBackoff returns the longest backoff of a call of some age, whose last attempt has taken the given time.
+//
+// Attempts collide if they overlap, so the backoff is a multiple of their duration, which also grows with the number of
+// rivals. If it kept doubling, the calls that have waited longest would try least often, and starve.
+func limitBackoff(conflicts int, attempt, age time.Duration) time.Duration {
+	var factor time.Duration
+	switch {
+	case conflicts == 1: // Most conflicts are accidents.
+		factor = 2
+	case age < priorityAge:
+		factor = 16
+	default:
+		factor = 4
+	}
+	return min(max(factor*attempt, time.Millisecond), maxBackoff)
 }
 
 // awaitTurn queues the callers in one process per subject, because they would otherwise keep invalidating each other's
