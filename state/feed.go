@@ -118,6 +118,14 @@ func (f *changeFeed) hasAnnounced(first, last uint64) bool {
 	return f.firstSeen <= first && last <= f.lastSeen
 }
 
+// endsAt reports whether the latest notification was that of a sequence.
+func (f *changeFeed) endsAt(seq uint64) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	return f.lastSeen == seq
+}
+
 // nextPoll returns when the watchers poll next. They all do so at the same moment, which lets them share the request.
 func (f *changeFeed) nextPoll() time.Time {
 	return f.opened.Add(time.Since(f.opened).Truncate(pollInterval) + pollInterval)

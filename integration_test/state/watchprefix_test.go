@@ -298,3 +298,25 @@ func TestCollectedSessionsCostAWatcherNoScan(t *testing.T) {
 		}
 	})
 }
+
+func TestWatchReadsEachChangeWithOneRequest(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		const changes = 20
+		srv := natstest.Memory(t)
+		writer := openNumbers(t, srv.Dial(t))
+		noError(t, increment(t, writer, "k"))
+
+		nc := srv.Dial(t)
+		c := cacheAll(t, openNumbers(t, nc))
+		c.wantAfter(t, time.Millisecond, numbers{"k": 1})
+
+		before := nc.Stats().OutMsgs
+		for i := range changes {
+			noError(t, increment(t, writer, "k"))
+			c.wantAfter(t, time.Millisecond, numbers{"k": i + 2})
+		}
+		if got := nc.Stats().OutMsgs - before; got > changes+2 {
+			t.Errorf("the watcher has made %d requests for %d changes, want one each", got, changes)
+		}
+	})
+}
