@@ -75,6 +75,19 @@ func (c etcdClient) transfer(ctx context.Context, from, to string) error {
 	}
 }
 
+// transferContended uses etcd's software transactional memory (STM), which retries without a backoff.
+func (c etcdClient) transferContended(ctx context.Context, from, to string) error {
+	keys := []string{counterPrefix + from, counterPrefix + to}
+	_, err := concurrency.NewSTM(c.Client.Client, func(stm concurrency.STM) error {
+		for i, amount := range []int{-1, 1} {
+			count, _ := strconv.Atoi(stm.Get(keys[i])) // A missing key is empty.
+			stm.Put(keys[i], strconv.Itoa(count+amount))
+		}
+		return nil
+	}, concurrency.WithAbortContext(ctx), concurrency.WithPrefetch(keys...))
+	return err
+}
+
 // planAddition returns the conditional write that adds an amount to a counter that was found.
 func planAddition(key string, found *clientv3.GetResponse, amount int) (clientv3.Cmp, clientv3.Op) {
 	var revision int64

@@ -30,6 +30,8 @@ type client interface {
 	increment(ctx context.Context, key string) error
 	// transfer reads two counters, and writes both in one conditional transaction.
 	transfer(ctx context.Context, from, to string) error
+	// transferContended is transfer in the way that the system recommends for keys that many callers change.
+	transferContended(ctx context.Context, from, to string) error
 	read(ctx context.Context, key string) error
 	// watch reports the keys that change, until ctx ends.
 	watch(ctx context.Context, changed func(key string))
@@ -162,6 +164,10 @@ func (c catgaClient) transfer(ctx context.Context, from, to string) error {
 		return nil
 	})
 	return err
+}
+
+func (c catgaClient) transferContended(ctx context.Context, from, to string) error {
+	return c.transfer(ctx, from, to)
 }
 
 func (c catgaClient) read(ctx context.Context, key string) error {
