@@ -99,6 +99,6 @@ type Revoke struct{ Session string }
 func (Revoke) Kind() string { return "session.revoke" }
 
 var (
-	accounts         *state.Store[int]
-	owners, sessions *state.Store[string]
+	accounts                *state.Store[int]
+	owners, seats, sessions *state.Store[string]
 )
