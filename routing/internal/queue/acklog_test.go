@@ -7,19 +7,21 @@ import (
 
 func TestAckLogKeepsRecentAcks(t *testing.T) {
 	for name, tt := range map[string]struct {
-		limit, forgetBefore int
-		want                string
+		limit, now     int
+		isSingleServer bool
+		want           string
 	}{
-		"all":           {limit: 4, want: "1234"},
-		"the latest":    {limit: 2, want: "34"},
-		"the young":     {limit: 4, forgetBefore: 2, want: "234"},
-		"none are left": {limit: 4, forgetBefore: 5},
+		"all":             {limit: 4, now: 11, want: "1234"},
+		"the latest":      {limit: 2, now: 11, want: "34"},
+		"the young":       {limit: 4, now: 12, want: "234"},
+		"none are left":   {limit: 4, now: 15},
+		"a single server": {limit: 4, now: 11, isSingleServer: true},
 	} {
-		log := ackLog{limit: tt.limit}
+		log := ackLog{limit: tt.limit, keepTicks: 10}
 		for tick := 1; tick <= 4; tick++ {
-			log.remember(strconv.Itoa(tick), tick)
+			log.remember(strconv.Itoa(tick), !tt.isSingleServer, tick)
 		}
-		log.forgetBefore(tt.forgetBefore)
+		log.forgetOld(tt.now)
 
 		got := ""
 		for _, sent := range log.recent {

@@ -28,13 +28,13 @@ type ackTracker struct {
 }
 
 // TrackAcks makes the Queue have each further ack confirmed.
-func (q *Queue) TrackAcks() { q.acks.isActive.Store(true) }
+func (q *Queue) TrackAcks() { q.ackTracker.isActive.Store(true) }
 
 // CountUnconfirmed returns how many messages have finished since TrackAcks, and lack the confirmation of their ack or retry.
-func (q *Queue) CountUnconfirmed() int { return int(q.acks.unconfirmed.Load()) }
+func (q *Queue) CountUnconfirmed() int { return int(q.ackTracker.unconfirmed.Load()) }
 
 // HasLateAck reports whether the confirmation of an ack in a work queue has taken long enough for a failover.
-func (q *Queue) HasLateAck() bool { return q.acks.hasLateAck.Load() }
+func (q *Queue) HasLateAck() bool { return q.ackTracker.hasLateAck.Load() }
 
 // confirmer makes the writes of a puller that Leave waits for. done closes when the puller is idle and none is under way.
 type confirmer struct {

@@ -27,7 +27,7 @@
 //   - When does a message start? runqueue.go. How are the records of many jobs read together? records.go.
 //   - Why does a slow kind not block a mailbox? overflow.go.
 //   - When are acknowledged messages purged? purgetimer.go. What if a long handler holds up the purge? standby.go.
-//   - When is a release requested, and when is it made? releaseplan.go.
+//   - When is a release requested, and when is it made? releaseplan.go. Its naks then wait for claims.go.
 //   - When does the loop wake, and when does it skip its ticks? clock.go.
 //
 // The loop in puller.go connects those types to NATS. puller_pull.go sends the pull requests, puller_deliver.go takes a message

@@ -88,6 +88,9 @@ func (p *pace) isActive(now time.Time) bool { return now.Before(p.activeUntil) }
 // isRecentlyActive reports whether the queue stays active for long enough without another announcement.
 func (p *pace) isRecentlyActive(now time.Time) bool { return p.activeUntil.Sub(now) > idleAfter/2 }
 
+// noteWatch records that the node has sent the watch that chooseMode has asked for.
+func (p *pace) noteWatch() { p.isWatching = true }
+
 // noteExpiredPull makes the node idle if that saves writes.
 func (p *pace) noteExpiredPull(isReplicated bool, now time.Time) {
 	p.isWatching = false

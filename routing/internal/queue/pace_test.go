@@ -13,7 +13,7 @@ import (
 func newIdlePace(nodes int) *pace {
 	p := &pace{slots: 16, countNodes: func() int { return nodes }, maxNodesWithoutTurns: 4}
 	p.noteExpiredPull(true, start)
-	p.isWatching = true
+	p.noteWatch()
 	return p
 }
 

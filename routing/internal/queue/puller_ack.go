@@ -33,7 +33,7 @@ func (p *puller) recordResult(r result) {
 // sendAck publishes a delivery's current verdict. If the connection is down, the delivery stays unsettled, and resend sends
 // the verdict later.
 func (p *puller) sendAck(h *inFlightMessage) {
-	isTracked := p.q.acks.isActive.Load()
+	isTracked := p.q.ackTracker.isActive.Load()
 	isFirstAck := h.verdict == ack && !h.settled
 	if isTracked && isFirstAck && !h.isConfirming {
 		p.confirmFinalAck(h)
@@ -50,9 +50,7 @@ func (p *puller) sendAck(h *inFlightMessage) {
 	if !isTracked {
 		p.acks.setLatest(h.reply)
 	}
-	if p.isReplicated.Load() {
-		p.acks.remember(h.reply, p.clock.ticks)
-	}
+	p.acks.remember(h.reply, p.isReplicated.Load(), p.clock.ticks)
 	if p.base == msgstore.Mail {
 		p.overflow.noteAckedMail(h.Seq)
 	}
@@ -90,7 +88,7 @@ func (p *puller) confirmFinalAck(h *inFlightMessage) {
 
 	p.confirmer.retryCounted(func(ctx context.Context) error { return p.confirmAck(ctx, reply) }, func(error) {
 		if p.base == msgstore.Work && time.Since(began) > lateAckDelay {
-			p.q.acks.hasLateAck.Store(true)
+			p.q.ackTracker.hasLateAck.Store(true)
 		}
 		h.isConfirming = false
 		p.inFlight.forgetIfComplete(h)
@@ -100,7 +98,7 @@ func (p *puller) confirmFinalAck(h *inFlightMessage) {
 // confirmEarlierAck confirms the last ack from before TrackAcks. It can be hours old, so CountUnconfirmed leaves it out.
 func (p *puller) confirmEarlierAck() {
 	acked := p.acks.latest
-	if acked == "" || !p.q.acks.isActive.Load() {
+	if acked == "" || !p.q.ackTracker.isActive.Load() {
 		return
 	}
 

@@ -65,7 +65,7 @@ func (p *puller) pull(mayPull bool) {
 		p.sendPull(1, expiry, 0)
 	case mode == watchQueue:
 		p.sendWatch()
-		p.pace.isWatching = true
+		p.pace.noteWatch()
 	}
 }
 

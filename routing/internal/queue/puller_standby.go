@@ -96,7 +96,7 @@ func (p *puller) storeStandby(h *inFlightMessage) {
 func (p *puller) disposeOfStandby(h *inFlightMessage) {
 	copied, outcome := msgstore.Standby{Entry: h.Entry, Owner: h.standby.owner, Replaces: true}, h.standby.outcome
 	write := p.background.run
-	if outcome == ack && p.q.acks.isActive.Load() {
+	if outcome == ack && p.q.ackTracker.isActive.Load() {
 		write = p.confirmer.retryCounted
 	}
 
