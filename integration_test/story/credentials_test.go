@@ -6,7 +6,6 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
-	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
@@ -51,13 +50,6 @@ func createCertificate(t *testing.T) string {
 		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}),
 		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))}),
 	))
-}
-
-func loadTLSConfig(file string) *tls.Config {
-	pair := must(tls.LoadX509KeyPair(file, file))
-	authority := x509.NewCertPool()
-	authority.AddCert(pair.Leaf)
-	return &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: authority, ClientCAs: authority}
 }
 
 // createOperator returns the configuration of a nats-server in operator mode, and a credentials file for each node ID.

@@ -1,15 +1,36 @@
-// Package story runs an ordinary service through an ordinary week, and checks that nothing happens. It uses real
-// processes, real time, default settings and the public API. Each setup takes up to three minutes:
+// Package story runs one service through a week, with real processes, real time and the public API. With -artifacts, the
+// tests keep the events of all processes.
+//
+//	testdata/service     the service
+//	fleet_test.go        its processes
+//	setups_test.go       the ways in which it gets its NATS servers
+//	credentials_test.go  their certificates and JWTs
+//	journal_test.go      the record of everything that has happened
+//
+// # The ordinary week
+//
+// With default settings, nothing may happen. Each setup takes up to three minutes:
 //
 //	go test -tags long ./integration_test/story -v -run TestOrdinaryWeek/embedded
 //
-// Begin with story_test.go. With -artifacts, the test keeps the logs of all processes.
+//	story_test.go      the steps
+//	traffic_test.go    the requests of the users
+//	monitor_test.go    what Prometheus and the monitoring ports of NATS show
+//	incidents_test.go  the events that count as incidents
+//	week_test.go       the checks
 //
-//	service_test.go      the service
-//	setups_test.go       the three ways in which it gets its NATS servers
-//	credentials_test.go  their certificates and JWTs
-//	fleet_test.go        its processes, and the traffic that they receive
-//	monitor_test.go      what Prometheus and the monitoring ports of NATS show
-//	journal_test.go      the record of everything that has happened
-//	week_test.go         the checks
+// # The comparison
+//
+// The service runs through another week twice, and everything that it observes is compared: results, errors, callbacks,
+// hooks, warnings, findings and counters. One week stays on the previous release. The other updates to the working tree,
+// and rolls back at its end. Both do the same work, and wait for its results after each change to the cluster, so most
+// counts must be equal. A difference fails the test unless a table explains it, and -v lists each with its reason:
+//
+//	go test -tags long ./integration_test/story -v -run TestComparedWeeks/stock
+//
+//	comparison_test.go  the steps
+//	rounds_test.go      the work, and the replacement of copies during it
+//	changes_test.go     the intended differences from the previous release
+//	races_test.go       the observations that depend on timing
+//	compare_test.go     how those two tables apply, which unexplained_test.go checks
 package story

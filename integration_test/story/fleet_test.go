@@ -3,14 +3,12 @@
 package story
 
 import (
-	"cmp"
-	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"maps"
-	"math/rand/v2"
-	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,16 +17,26 @@ import (
 	"testing"
 	"time"
 
-	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/releasetest"
 )
 
+// A build is the version of Catga that the service links.
+type build string
+
 const (
-	// trafficInterval is the time between two requests for the same operation.
-	trafficInterval = 400 * time.Millisecond
-	// requestTimeout outlasts one election of NATS.
-	requestTimeout = 15 * time.Second
+	previous build = "previous"
+	current  build = "current"
 )
+
+// serviceSpec is described in the service.
+type serviceSpec struct {
+	IsCompared               bool
+	HasOldFeatures           bool
+	Schedule                 string
+	HTTPAddr, NameServer     string
+	Certificate, Credentials string
+}
 
 // A process is a running copy of the service.
 type process struct {
@@ -36,187 +44,153 @@ type process struct {
 	name, url string
 }
 
-// fleet starts and stops the copies of the service as Kubernetes would, and sends requests to those that are ready.
+// fleet starts and stops the copies of the service during one week.
 type fleet struct {
-	t       *testing.T
-	setup   setup
-	journal *journal
-	version int // of the copies that start from now on
-	lastID  atomic.Int64
+	*journal
+	setup
+	t        *testing.T
+	programs map[build]string
+	lastID   atomic.Int64
 
-	dns     natstest.NameServer
-	dnsAddr string
+	// These apply to the copies that start from now on.
+	build      build
+	adjustSpec func(index int, spec *serviceSpec)
 
-	stopTraffic func()
+	mu      sync.Mutex // The traffic and the monitor read running, which only the test's goroutine changes.
+	running map[int]*process
+}
 
-	mu    sync.Mutex
-	ready map[int]*process
+func newFleet(t *testing.T, programs map[build]string) *fleet {
+	log := must(os.Create(filepath.Join(t.ArtifactDir(), "events.log")))
+	t.Cleanup(func() { _ = log.Close() })
+	return &fleet{journal: newJournal(log), t: t, programs: programs, running: map[int]*process{}}
+}
+
+func buildService(t *testing.T, commit string) string {
+	program, err := releasetest.BuildProgram(t.TempDir(), commit, "", "testdata/service")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return program
 }
 
 func (f *fleet) newID() string { return strconv.FormatInt(f.lastID.Add(1), 10) }
 
-// start starts copies concurrently, and waits until they are ready.
+// start starts copies concurrently. It waits until those with an HTTP port are ready, as Kubernetes would.
 func (f *fleet) start(indexes ...int) {
 	f.t.Helper()
 	starting := map[int]*process{}
 	for _, i := range indexes {
-		spec, env := f.setup.configure(i)
-		spec.Version = f.version
-		spec.NameServer = f.dnsAddr
-		spec.HTTPAddr = natstest.Addrs(f.t, 1)[0]
-		cmd := natstest.Role(spec)
-		cmd.Env = slices.Concat(cmd.Env, []string{"NATS_URL=", "CATGA_NAME=" + nodeID(i)}, env)
-		cmd.Args[0] = "shop" // Anonymous nodes are named after their program.
-		cmd.Stderr = f.journal
-		p := &process{name: cmp.Or(nodeID(i), "extra-"+f.newID()), url: "http://" + spec.HTTPAddr}
-		p.Child = natstest.SpawnFunc(f.t, cmd, func(line string) { f.journal.addLogLine(p.name, line) })
-		starting[i] = p
+		starting[i] = f.spawn(i)
 	}
+
 	for i, p := range starting {
-		err := poll(time.Minute, func() error {
-			if p.Exited() {
-				f.t.Fatalf("%s has exited: %v", p.name, p.Wait())
-			}
-			_, err := get(p.url + "/ready")
-			return err
-		})
-		if err != nil {
-			f.t.Fatalf("%s is not ready: %v", p.name, err)
+		if p.url != "" {
+			f.awaitReady(p)
 		}
-		f.journal.logf("%s is ready", p.name)
 		f.mu.Lock()
-		f.ready[i] = p
+		f.running[i] = p
 		f.mu.Unlock()
 	}
+}
+
+func (f *fleet) spawn(index int) *process {
+	spec, env := f.configure(index)
+	f.adjustSpec(index, &spec)
+	p := &process{name: nodeID(index)}
+	if p.name == "" {
+		p.name = "extra-" + f.newID()
+	}
+	if spec.HTTPAddr != "" {
+		p.url = "http://" + spec.HTTPAddr
+	}
+
+	author := f.build
+	cmd := exec.Command(f.programs[author], string(must(json.Marshal(spec))))
+	cmd.Args[0] = "shop" // Anonymous nodes are named after their program.
+	cmd.Env = slices.Concat(os.Environ(), []string{"NATS_URL=", "CATGA_NAME=" + nodeID(index)}, env)
+	cmd.Stderr = io.MultiWriter(f.t.Output(), f.journal)
+
+	f.logf("%s starts", p.name)
+	p.Child = natstest.SpawnJSON(f.t, cmd, func(e event) { f.record(p.name, author, e) })
+	return p
+}
+
+func (f *fleet) awaitReady(p *process) {
+	f.t.Helper()
+	err := poll(time.Minute, func() error {
+		if p.Exited() {
+			f.t.Fatalf("%s has exited: %v", p.name, p.Wait())
+		}
+		_, err := get(p.url + "/ready")
+		return err
+	})
+	if err != nil {
+		f.t.Fatalf("%s is not ready: %v", p.name, err)
+	}
+	f.logf("%s is ready", p.name)
 }
 
 // stop shuts copies down concurrently, and waits until they have exited.
 func (f *fleet) stop(indexes ...int) {
 	f.t.Helper()
 	var stopping []*process
-	f.mu.Lock()
 	for _, i := range indexes {
-		stopping = append(stopping, f.ready[i])
-		delete(f.ready, i)
+		stopping = append(stopping, f.remove(i))
 	}
-	f.mu.Unlock()
+
 	time.Sleep(500 * time.Millisecond) // This is the preStop hook, during which the last requests arrive.
 	for _, p := range stopping {
-		f.journal.logf("%s gets SIGTERM", p.name)
-		p.Terminate()
+		f.terminate(p)
 	}
 	for _, p := range stopping {
-		if err := p.Wait(); err != nil {
-			f.t.Errorf("%s has not exited cleanly: %v", p.name, err)
-		}
-		f.journal.logf("%s has exited", p.name)
+		f.awaitExit(p)
 	}
 }
 
-func (f *fleet) listReady() []*process {
+// remove takes a copy out of service, without stopping it.
+func (f *fleet) remove(index int) *process {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Collect(maps.Values(f.ready))
+
+	p := f.running[index]
+	delete(f.running, index)
+	return p
 }
 
-func (f *fleet) pickReady() *process {
-	ready := f.listReady()
-	return ready[rand.IntN(len(ready))]
+func (f *fleet) terminate(p *process) {
+	f.logf("%s gets SIGTERM", p.name)
+	p.Terminate()
 }
 
-func (f *fleet) perform(p *process, operation string) {
-	id := f.newID()
-	f.journal.addSend(operation, id)
-	f.journal.timeRequest(operation, id, func() { f.request(p, operation, "/do/"+operation+"/"+id) })
+func (f *fleet) kill(p *process) {
+	p.command("count")
+	f.logf("%s is killed", p.name)
+	p.Kill()
 }
 
-func (f *fleet) request(p *process, operation, path string) {
-	_, err := get(p.url + path)
-	if err == nil {
-		return
-	}
-	title := "failed operation: " + operation
-	cannotFailOver := operation == "gather" || operation == "owner-call"
-	if cannotFailOver && strings.Contains(err.Error(), cluster.ErrNotDelivered.Error()) {
-		title = string(missedCall)
-	}
-	f.journal.addIncident(title, p.name+": "+err.Error())
-}
-
-// useEveryFeature makes each copy create the resources that it needs on first use.
-func (f *fleet) useEveryFeature() {
-	for _, p := range f.listReady() {
-		for operation := range operations {
-			f.perform(p, operation)
-		}
-	}
-}
-
-// startTraffic sends requests at a fixed rate until stopTraffic, however long they take.
-func (f *fleet) startTraffic() {
-	names := slices.Sorted(maps.Keys(operations))
-	var requests sync.WaitGroup
-	turn := 0
-	stop := repeat(f.t, trafficInterval/time.Duration(len(names)), func() {
-		operation := names[turn%len(names)]
-		round := turn / len(names)
-		turn++
-		if operation == "topic" && round%5 != 0 {
-			return // The topic is mostly quiet, because each write helps its readers to confirm the leader.
-		}
-		requests.Go(func() { f.perform(f.pickReady(), operation) })
-	})
-	f.stopTraffic = func() {
-		stop()
-		requests.Wait()
-	}
-	f.t.Cleanup(f.stopTraffic)
-}
-
-func (f *fleet) serveFor(duration time.Duration) {
-	time.Sleep(duration) // The traffic continues meanwhile.
-}
-
-// sendBurst sends long messages and as many long jobs, and waits until all have started.
-func (f *fleet) sendBurst(size int) {
+func (f *fleet) awaitExit(p *process) {
 	f.t.Helper()
-	burst := f.newID()
-	for _, id := range listIDs(burst, size) {
-		f.journal.addSend("long message", id)
-		f.journal.addSend("long job", id)
+	if err := p.Wait(); err != nil {
+		f.t.Fatalf("%s: %s has not exited cleanly: %v", f.step, p.name, err)
 	}
-	f.request(f.pickReady(), "burst", fmt.Sprintf("/burst/%s/%d", burst, size))
-	natstest.Eventually(f.t, "the burst starts", func() bool {
-		return len(f.journal.listUnhandled("", "long message", "long job")) == 0
-	})
+	f.logf("%s has exited", p.name)
 }
 
-func (f *fleet) sendBatch(size int) {
-	for row := range size {
-		f.journal.addSend("batch", strconv.Itoa(row))
+// listRunning returns the copies in the order of their indexes.
+func (f *fleet) listRunning() (all []*process) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	for _, i := range slices.Sorted(maps.Keys(f.running)) {
+		all = append(all, f.running[i])
 	}
-	f.request(f.pickReady(), "batch", fmt.Sprint("/batch/", size))
+	return all
 }
 
-// repeat calls f periodically, until the test finishes or calls stop.
-func repeat(t *testing.T, interval time.Duration, f func()) (stop func()) {
-	ctx, cancel := context.WithCancel(t.Context())
-	var running sync.WaitGroup
-	running.Go(func() {
-		for ticks := time.Tick(interval); ; {
-			select {
-			case <-ticks:
-				f()
-			case <-ctx.Done():
-				return
-			}
-		}
-	})
-	t.Cleanup(running.Wait)
-	return func() {
-		cancel()
-		running.Wait()
-	}
+func (p *process) command(name string, args ...string) {
+	p.Send(name + " " + strings.Join(args, " "))
+	p.Await("done " + name)
 }
 
 // poll calls check until it succeeds, and returns its last error after the timeout.
@@ -229,28 +203,4 @@ func poll(timeout time.Duration, check func() error) error {
 		}
 		time.Sleep(100 * time.Millisecond) // Other processes announce their state in no event.
 	}
-}
-
-// Without keep-alives, no goroutine of the service outlives its request.
-var client = &http.Client{Timeout: requestTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
-
-func get(url string) ([]byte, error) {
-	response, err := client.Get(url)
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s: %s: %s", url, response.Status, body)
-	}
-	return body, err
-}
-
-func getJSON[T any](url string) (result T, err error) {
-	body, err := get(url)
-	if err == nil {
-		err = json.Unmarshal(body, &result)
-	}
-	return result, err
 }

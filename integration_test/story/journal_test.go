@@ -3,99 +3,124 @@
 package story
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
 
-// The messages that the service logs for the test.
+// An event is one line of the service's output.
+type event struct {
+	Text      string    // empty if the event is only for the log
+	Operation string    // the operation that has caused the event, if any
+	ID        string    // set if the event should happen only once with this ID
+	Counter   int       // the final value, if the event reports a counter
+	Detail    string    // not compared
+	Began     time.Time // set if the event reports the start of a handler, which is not compared either
+}
+
+// An observation is the unit of the comparison: both weeks should have it equally often.
+type observation struct{ step, operation, text string }
+
+func (o observation) String() string {
+	if o.operation == "" {
+		return o.text
+	}
+	return o.operation + ": " + o.text
+}
+
 const (
-	handling     = "handling"
-	termBegins   = "term begins"
-	termEnds     = "term ends"
-	reconnecting = "reconnecting"
+	// wholeWeek is the step of counters, because a process outlives several steps.
+	wholeWeek = "the whole week"
+	// teardown is not part of the story, so its events are only logged.
+	teardown = "teardown"
+	// tester is the node of the events that the test itself has observed.
+	tester = "the test"
+
+	timeFormat = "15:04:05.000"
 )
 
-// An incidentPattern is a prefix of the titles of incidents. These are the only ones that any step may cause.
-type incidentPattern string
+// An entry is an event in the journal.
+type entry struct {
+	observation
+	node   string
+	author build
+	count  int
+	detail string
+	at     time.Time
+}
 
-const (
-	newConnection       incidentPattern = "new connection"
-	reconnect           incidentPattern = "reconnect"
-	slowdown            incidentPattern = "slowdown"
-	redelivery          incidentPattern = "redelivery"
-	missedCall          incidentPattern = "undelivered call to a particular node"
-	taskMoved           incidentPattern = "ended term of a task"
-	leaderMoved         incidentPattern = "ended term of a leader"
-	deadLetterWarning   incidentPattern = "warning: a message is a dead letter"
-	absentServerWarning incidentPattern = "warning: this copy is a client, and a server in Cluster.Peers is not running"
-)
+// An item is one message.
+type item struct{ operation, id string }
 
-// finding takes a code, which its subject may follow.
-func finding(code string) incidentPattern { return incidentPattern("finding " + code) }
-
-// An item is one message, or one name for which nodes hold terms.
-type item struct{ feature, id string }
-
-// A run is the start of a handler or of a term.
+// A run is the start of a handler.
 type run struct {
 	item
-	process string
-	at      time.Time
+	node string
+	at   time.Time
 }
 
-// A page holds the events of one step.
-type page struct {
-	incidents map[string][]string // the details of each title
-	latencies map[string][]time.Duration
-	runs      []run
-}
-
-func newPage() page {
-	return page{incidents: map[string][]string{}, latencies: map[string][]time.Duration{}}
-}
-
-// journal records what the processes, their users and the monitor report.
+// journal records the events of one week.
 type journal struct {
 	log io.Writer
 
-	mu      sync.Mutex
-	page    page
-	pending map[item]time.Time // the requests without a response
-	sent    map[item]time.Time
-	handled map[item][]run
-	terms   map[string][]item // the terms that each process holds
+	mu            sync.Mutex
+	step          string
+	circumstances map[string]circumstances // by step
+	entries       []entry
+	runs          []run
+	seen          map[event]bool // the events that have an ID
 }
 
 func newJournal(log io.Writer) *journal {
-	return &journal{
-		log:     log,
-		page:    newPage(),
-		pending: map[item]time.Time{},
-		sent:    map[item]time.Time{},
-		handled: map[item][]run{},
-		terms:   map[string][]item{},
-	}
+	return &journal{log: log, circumstances: map[string]circumstances{}, seen: map[event]bool{}}
 }
 
 func (j *journal) logf(format string, args ...any) {
-	_, _ = fmt.Fprintln(j.log, timestamp(), fmt.Sprintf(format, args...))
+	_, _ = fmt.Fprintln(j.log, time.Now().Format(timeFormat), fmt.Sprintf(format, args...))
 }
 
-func timestamp() string { return time.Now().Format("15:04:05.000") }
-
-func (j *journal) addIncident(title, detail string) {
+func (j *journal) beginStep(name string, c circumstances) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.addIncidentLocked(title, detail)
+
+	j.logf("=== %s", name)
+	j.step = name
+	j.circumstances[name] = c
 }
 
-func (j *journal) addIncidentLocked(title, detail string) {
-	j.logf("%s: %s", title, detail)
-	j.page.incidents[title] = append(j.page.incidents[title], timestamp()+" "+detail)
+func (j *journal) record(node string, author build, e event) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+
+	j.logf("%s %s %v", node, author, e)
+	if !e.Began.IsZero() {
+		j.runs = append(j.runs, run{item{e.Operation, e.ID}, node, e.Began})
+	}
+	if e.Text == "" || j.step == teardown {
+		return
+	}
+	if e.Text == "stalled" {
+		j.circumstances[j.step] |= machineStalls
+		return
+	}
+
+	o := observation{j.step, e.Operation, e.Text}
+	switch {
+	case e.Counter > 0:
+		o.step = wholeWeek
+	case j.seen[e]:
+		o.text = "repeated " + e.Text
+	case e.ID != "":
+		j.seen[e] = true
+	}
+	j.entries = append(j.entries, entry{o, node, author, max(e.Counter, 1), e.ID + e.Detail, time.Now()})
+}
+
+func (j *journal) addIncident(title, detail string) {
+	j.record(tester, "", event{Text: title, Detail: detail})
 }
 
 // Write receives the standard error of the processes, which should stay empty.
@@ -104,150 +129,47 @@ func (j *journal) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-func (j *journal) addSend(feature, id string) {
+// read returns everything so far. The journal only appends, so the slices stay valid.
+func (j *journal) read() ([]entry, []run) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.sent[item{feature, id}] = time.Now()
+	return slices.Clip(j.entries), slices.Clip(j.runs)
 }
 
-// timeRequest records the latency of a request on the page on which it begins.
-func (j *journal) timeRequest(operation, id string, request func()) {
-	key := item{operation, id}
-	j.mu.Lock()
-	j.pending[key] = time.Now()
-	j.mu.Unlock()
-	request()
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.stopTiming(key)
+// listRuns returns the runs of an operation's handler.
+func (j *journal) listRuns(operation string) []run {
+	_, runs := j.read()
+	return slices.DeleteFunc(slices.Clone(runs), func(r run) bool { return r.operation != operation })
 }
 
-func (j *journal) stopTiming(request item) {
-	if began, ok := j.pending[request]; ok {
-		j.page.latencies[request.feature] = append(j.page.latencies[request.feature], time.Since(began))
-		delete(j.pending, request)
-	}
-}
-
-func (j *journal) addLogLine(process, text string) {
-	j.logf("%s %s", process, text)
-	var line struct {
-		Time                      time.Time
-		Level, Msg, Feature, Item string
-	}
-	err := json.Unmarshal([]byte(text), &line)
-	r := run{item{line.Feature, line.Item}, process, line.Time}
+func (j *journal) hasSeen(e event) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	switch {
-	case err != nil || line.Level != "INFO":
-		j.addIncidentLocked("warning: "+line.Msg, process+" "+text)
-	case line.Msg == reconnecting:
-		j.addIncidentLocked(string(reconnect), process)
-	case line.Msg == handling:
-		j.addHandlerRun(r)
-	case line.Msg == termBegins:
-		j.page.runs = append(j.page.runs, r)
-		j.terms[process] = append(j.terms[process], r.item)
-	case line.Msg == termEnds:
-		j.addIncidentLocked("ended term of a "+r.feature, r.id+" on "+process)
-		j.terms[process] = slices.DeleteFunc(j.terms[process], func(held item) bool { return held == r.item })
-	}
+	return j.seen[e]
 }
 
-func (j *journal) addHandlerRun(r run) {
-	isForAll := r.feature == "broadcast" || r.feature == "topic"
-	for _, earlier := range j.handled[r.item] {
-		if !isForAll || earlier.process == r.process {
-			j.addIncidentLocked(string(redelivery)+": "+r.feature, fmt.Sprintf("%s on %s, %v after %s",
-				r.id, r.process, r.at.Sub(earlier.at), earlier.process))
-		}
-	}
-	if operations[r.feature] != nil && len(j.handled[r.item]) == 0 {
-		name := r.feature + " delivery"
-		j.page.latencies[name] = append(j.page.latencies[name], r.at.Sub(j.sent[r.item]))
-	}
-	j.handled[r.item] = append(j.handled[r.item], r)
-	j.page.runs = append(j.page.runs, r)
-}
-
-// turnPage returns the current page, and begins a new one.
-func (j *journal) turnPage() page {
+// countInStep returns how many events of the current step begin with the prefix.
+func (j *journal) countInStep(prefix string) (count int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	for request := range j.pending { // Otherwise the slowest requests would not count.
-		j.stopTiming(request)
-	}
-	full := j.page
-	j.page = newPage()
-	return full
-}
 
-// listRuns returns the runs of a feature on the current page.
-func (j *journal) listRuns(feature string) []run {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(j.page.runs), func(r run) bool { return r.feature != feature })
-}
-
-// listAllRuns returns the handler runs of a feature on all pages.
-func (j *journal) listAllRuns(feature string) (all []run) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	for handled, runs := range j.handled {
-		if handled.feature == feature {
-			all = append(all, runs...)
-		}
-	}
-	return all
-}
-
-// listTerms returns the sorted names for which a process holds a term.
-func (j *journal) listTerms(process, feature string) (names []string) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	for _, held := range j.terms[process] {
-		if held.feature == feature {
-			names = append(names, held.id)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
-func (j *journal) countSent(feature string) (count int) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	for sent := range j.sent {
-		if sent.feature == feature {
+	for _, e := range j.entries {
+		if e.step == j.step && strings.HasPrefix(e.text, prefix) {
 			count++
 		}
 	}
 	return count
 }
 
-// listUnhandled returns the messages of some features that a process has not handled, or with "" that none has.
-func (j *journal) listUnhandled(process string, features ...string) (missing []item) {
+// findLastReporter returns the node that has reported the text most recently.
+func (j *journal) findLastReporter(text string) (node string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	counts := func(r run) bool { return process == "" || r.process == process }
-	for sent := range j.sent {
-		if slices.Contains(features, sent.feature) && !slices.ContainsFunc(j.handled[sent], counts) {
-			missing = append(missing, sent)
+
+	for _, e := range j.entries {
+		if e.text == text {
+			node = e.node
 		}
 	}
-	return missing
-}
-
-// findLongestGap returns the longest time without a run of a feature since its first one, if there was one.
-func (j *journal) findLongestGap(feature string) (longest time.Duration, ok bool) {
-	times := []time.Time{time.Now()}
-	for _, r := range j.listAllRuns(feature) {
-		times = append(times, r.at)
-	}
-	slices.SortFunc(times, time.Time.Compare)
-	for i, at := range times[1:] {
-		longest = max(longest, at.Sub(times[i]))
-	}
-	return longest, len(times) > 1
+	return node
 }

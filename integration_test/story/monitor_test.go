@@ -24,14 +24,14 @@ type monitor struct {
 }
 
 func (m *monitor) scrape() {
-	processes := m.fleet.listReady()
+	processes := m.fleet.listRunning()
 	pages := make([]string, len(processes))
 	var scrapes sync.WaitGroup
 	for i, p := range processes {
 		scrapes.Go(func() {
 			page, err := get(p.url + "/metrics")
 			if err != nil {
-				m.fleet.journal.addIncident("failed scrape", p.name+": "+err.Error())
+				m.fleet.addIncident("failed scrape", p.name+": "+err.Error())
 			}
 			pages[i] = string(page)
 		})
@@ -41,7 +41,7 @@ func (m *monitor) scrape() {
 	for _, sample := range samples {
 		if strings.HasPrefix(sample, "catga_findings{") {
 			title := finding(readLabel(sample, "code") + " " + readLabel(sample, "subject"))
-			m.fleet.journal.addIncident(string(title), sample)
+			m.fleet.addIncident(string(title), sample)
 		}
 	}
 	pending := map[string]time.Time{}
@@ -50,7 +50,7 @@ func (m *monitor) scrape() {
 			alert := rule.name + " " + series
 			pending[alert] = cmp.Or(m.pending[alert], time.Now())
 			if time.Since(pending[alert]) >= rule.duration {
-				m.fleet.journal.addIncident("critical alert "+rule.name, series)
+				m.fleet.addIncident("critical alert "+rule.name, series)
 			}
 		}
 	}
@@ -155,7 +155,7 @@ func (w *week) reportNewConnections() {
 			continue // The server is down.
 		}
 		if added := server.Accepted - w.accepted[server.ID]; added > 0 {
-			w.journal.addIncident(string(newConnection), fmt.Sprintf("%s has accepted %d", server.Name, added))
+			w.addIncident(string(newConnection), fmt.Sprintf("%s has accepted %d", server.Name, added))
 		}
 		w.accepted[server.ID] = server.Accepted
 	}
@@ -172,9 +172,9 @@ func (w *week) countResources() (sum resources) {
 		sum.connections += must(readVarz(url)).Connections
 		sum.consumers += must(getJSON[struct{ Consumers int }](url + "/jsz")).Consumers
 	}
-	for _, p := range w.listReady() {
+	for _, p := range w.listRunning() {
 		profile := string(must(get(p.url + "/goroutines?debug=1")))
-		w.journal.logf("%s %s", p.name, profile)
+		w.logf("%s %s", p.name, profile)
 		for _, stack := range stackSyntax.FindAllStringSubmatch(profile, -1) {
 			// An embedded nats-server that has restarted keeps another goroutine per stream.
 			if !strings.Contains(stack[2], "(*msgBlock).flushLoop") {

@@ -3,6 +3,7 @@
 package story
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"net"
@@ -11,14 +12,20 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-// A setup provides the service with three NATS servers.
+// A setup provides the copies of the service with NATS.
 type setup struct {
 	// configure returns the flags and the environment of a copy.
 	configure func(index int) (serviceSpec, []string)
+
+	// The ordinary week uses the following fields.
+
 	// monitorURLs are the monitoring endpoints of the servers.
 	monitorURLs []string
 
@@ -26,6 +33,14 @@ type setup struct {
 
 	// These are the incidents that cannot be avoided. A server that stops can lose the acknowledgments in transit.
 	effectsOfCopyStop, effectsOfServerStop, effectsOfServerStart []incidentPattern
+
+	// The comparison uses the following fields.
+
+	copies int
+	// effectOfStop is what else happens when a copy stops.
+	effectOfStop circumstances
+	// disruptNATS causes elections or a restart. It is nil if NATS cannot fail without the service.
+	disruptNATS func()
 }
 
 // nodeID names the first three copies. Those that an autoscaler adds are anonymous.
@@ -168,4 +183,74 @@ func startBalancer(t *testing.T, servers []*natstest.Server) string {
 		}
 	})
 	return "nats://" + listener.Addr().String()
+}
+
+func embedOneServer(t *testing.T) setup {
+	env := []string{"CATGA_DIR=" + t.TempDir(), "CATGA_ADDR=" + natstest.Addrs(t, 1)[0]}
+	return setup{copies: 1, configure: func(int) (serviceSpec, []string) { return serviceSpec{}, env }}
+}
+
+func embedThreeServers(t *testing.T) setup {
+	const token = "a-token"
+	dir := t.TempDir()
+	clients := natstest.Addrs(t, 3)
+	routes := natstest.Addrs(t, 3)
+
+	s := setup{
+		copies:       3,
+		effectOfStop: natsFails,
+		disruptNATS:  func() { deposeStreamLeaders(t, "nats://"+token+"@"+clients[0]) },
+	}
+	s.configure = func(i int) (serviceSpec, []string) {
+		return serviceSpec{}, []string{
+			"CATGA_DIR=" + filepath.Join(dir, nodeID(i)),
+			"CATGA_ADDR=" + clients[i],
+			"CATGA_PEER_ADDR=" + routes[i],
+			fmt.Sprintf("CATGA_PEERS=shop-0=%s,shop-1=%s,shop-2=%s", routes[0], routes[1], routes[2]),
+			"CATGA_TOKEN=" + token,
+			// With the defaults, a busy disk or CPU would cause elections of its own.
+			"CATGA_SYNC_EVERY=2m",
+			"CATGA_ELECTION_TIMEOUT=4s",
+		}
+	}
+	return s
+}
+
+func deposeStreamLeaders(t *testing.T, url string) {
+	nc := natstest.Dial(t, url)
+	defer nc.Close()
+	js, err := jetstream.New(nc)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var streams []string
+	natstest.Eventually(t, "NATS lists its streams", func() bool {
+		streams = nil
+		lister := js.StreamNames(t.Context())
+		for name := range lister.Name() {
+			streams = append(streams, name)
+		}
+		return lister.Err() == nil && len(streams) > 0
+	})
+
+	for _, stream := range streams {
+		natstest.Eventually(t, "the leader of "+stream+" steps down", func() bool {
+			reply, err := nc.Request("$JS.API.STREAM.LEADER.STEPDOWN."+stream, nil, 5*time.Second)
+			return err == nil && bytes.Contains(reply.Data, []byte(`"success":true`))
+		})
+	}
+}
+
+func startStockServer(t *testing.T) setup {
+	server := natstest.Start(t, natstest.Account())
+	env := []string{"NATS_URL=" + server.URL()}
+	return setup{
+		copies:    3,
+		configure: func(int) (serviceSpec, []string) { return serviceSpec{}, env },
+		disruptNATS: func() {
+			server.Stop(t)
+			server.Restart(t)
+		},
+	}
 }

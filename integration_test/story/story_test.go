@@ -3,6 +3,7 @@
 package story
 
 import (
+	"flag"
 	"testing"
 	"time"
 
@@ -10,20 +11,20 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	natstest.AsRole(runService)
+	_ = flag.Set("test.parallel", "8") // The compared weeks mostly wait for their processes.
 	natstest.Main(m)
 }
 
 func TestOrdinaryWeek(t *testing.T) {
-	t.Run("embedded", func(t *testing.T) { runWeek(t, embedServersWithTLS) })
-	t.Run("balancer", func(t *testing.T) { runWeek(t, startServersBehindBalancer) })
-	t.Run("jwt", func(t *testing.T) { runWeek(t, startServersWithJWT) })
+	t.Run("embedded", func(t *testing.T) { runOrdinaryWeek(t, embedServersWithTLS) })
+	t.Run("balancer", func(t *testing.T) { runOrdinaryWeek(t, startServersBehindBalancer) })
+	t.Run("jwt", func(t *testing.T) { runOrdinaryWeek(t, startServersWithJWT) })
 }
 
-// runWeek is the story. A step fails if there is an incident that it does not list: a reconnect, a failed operation, a
+// runOrdinaryWeek is the story. A step fails if there is an incident that it does not list: a reconnect, a failed operation, a
 // redelivery, an ended term, a warning, a finding, a critical alert, or an operation whose median latency is ten times
 // that of the trickle.
-func runWeek(t *testing.T, start func(*testing.T) setup) {
+func runOrdinaryWeek(t *testing.T, start func(*testing.T) setup) {
 	natstest.Scenario(t)
 	w := newWeek(t, start(t))
 	defer w.finishStep()
@@ -47,14 +48,14 @@ func runWeek(t *testing.T, start func(*testing.T) setup) {
 	w.expectBurstIsShared(12)
 
 	w.step("a batch has one bad message", deadLetterWarning)
-	w.allowFromNowOn(finding("dead_new"), finding("kind_behind row.import"))
+	w.allowFromNowOn(finding("dead_new"), finding("kind_behind batch"))
 	w.sendBatch(600) // It is still draining during the deployment.
 	w.serveFor(4 * time.Second)
 	w.expectFairShares("batch")
 
 	w.step("a deployment without one cron job and one spread begins with a surge copy", newConnection, taskMoved)
-	w.allowFromNowOn(finding("kind_stuck report.old"), finding("spread_stopped scrape"))
-	w.version = 2
+	w.allowFromNowOn(finding("kind_stuck old-schedule"), finding("spread_stopped scrape"))
+	w.hasOldFeatures = false
 	w.start(3)
 	w.awaitTasks()
 	for i := range 3 {

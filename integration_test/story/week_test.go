@@ -5,8 +5,6 @@ package story
 import (
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -22,31 +20,57 @@ const (
 	minUsualLatency = 20 * time.Millisecond
 	// minSamples is the number of latencies from which their median is meaningful.
 	minSamples = 4
+
+	tickInterval = 5 * time.Second
+
+	// These are the values of the service.
+	clusterName = "shop"
+	storeName   = "accounts"
+	deviceCount = 24
 )
 
 // week divides the story into steps, and judges each of them.
 type week struct {
-	*fleet
-	title         string // of the current step
-	began         time.Time
-	allowed       []incidentPattern
-	alwaysAllowed []incidentPattern
-	usualLatency  map[string]time.Duration
-	accepted      map[string]int // the number of connections that each server has accepted
+	*traffic
+	dns            natstest.NameServer
+	hasOldFeatures bool // for the copies that start from now on
+
+	judgedEntries, judgedRuns int    // how much of the journal belongs to earlier steps
+	title                     string // of the current step
+	began                     time.Time
+	allowed                   []incidentPattern
+	alwaysAllowed             []incidentPattern
+	isUsual                   bool // The latencies of the current step are the usual ones.
+	usualLatency              map[string]time.Duration
+	accepted                  map[string]int // the number of connections that each server has accepted
 }
 
 func newWeek(t *testing.T, s setup) *week {
-	log := must(os.Create(filepath.Join(t.ArtifactDir(), "week.log")))
-	t.Cleanup(func() { _ = log.Close() })
-	f := &fleet{t: t, setup: s, journal: newJournal(log), version: 1, ready: map[int]*process{}}
-	f.dnsAddr = f.dns.Listen(t)
+	f := newFleet(t, map[build]string{current: buildService(t, "")})
+	w := &week{traffic: newTraffic(f), hasOldFeatures: true, usualLatency: map[string]time.Duration{}, accepted: map[string]int{}}
+	dnsAddr := w.dns.Listen(t)
 	for i := range 3 {
-		f.dns.Set(hostName(i), "127.0.0.1")
+		w.dns.Set(hostName(i), "127.0.0.1")
+	}
+
+	f.setup = s
+	f.build = current
+	f.adjustSpec = func(_ int, spec *serviceSpec) {
+		spec.HasOldFeatures = w.hasOldFeatures
+		spec.Schedule = fmt.Sprint("@every ", tickInterval)
+		spec.NameServer = dnsAddr
+		spec.HTTPAddr = natstest.Addrs(t, 1)[0]
 	}
 
 	m := &monitor{fleet: f, rules: readCriticalRules(t)}
-	repeat(t, scrapeInterval, m.scrape)
-	return &week{fleet: f, usualLatency: map[string]time.Duration{}, accepted: map[string]int{}}
+	runEvery(t, scrapeInterval, m.scrape)
+	return w
+}
+
+// readPage returns the events of the current step so far.
+func (w *week) readPage() page {
+	entries, runs := w.read()
+	return page{entries: entries[w.judgedEntries:], runs: runs[w.judgedRuns:], earlierRuns: runs[:w.judgedRuns]}
 }
 
 // step judges the current step, and begins one that may cause the given incidents.
@@ -58,7 +82,8 @@ func (w *week) step(title string, allowed ...incidentPattern) {
 	w.title = title
 	w.began = time.Now()
 	w.allowed = allowed
-	w.journal.logf("step: %s", title)
+	w.isUsual = false
+	w.beginStep(title, 0)
 }
 
 func (w *week) allowFromNowOn(allowed ...incidentPattern) {
@@ -78,22 +103,30 @@ func (w *week) latef(format string, args ...any) {
 func (w *week) finishStep() {
 	w.t.Helper()
 	w.reportNewConnections()
-	page := w.journal.turnPage()
+	page := w.readPage()
+	w.judgedEntries += len(page.entries)
+	w.judgedRuns += len(page.runs)
+	incidents := page.listIncidents()
+	allLatencies := w.takeLatencies(page.listFirstRuns())
+
 	w.t.Logf("%s (%.1f s)", w.title, time.Since(w.began).Seconds())
-	for _, name := range slices.Sorted(maps.Keys(page.latencies)) {
-		latencies := page.latencies[name]
-		w.journal.logf("latency of %s: median %v, maximum %v", name, median(latencies), slices.Max(latencies))
+	for _, name := range slices.Sorted(maps.Keys(allLatencies)) {
+		latencies := allLatencies[name]
+		w.logf("latency of %s: median %v, maximum %v", name, median(latencies), slices.Max(latencies))
 		usual, isKnown := w.usualLatency[name]
 		if isKnown && len(latencies) >= minSamples && median(latencies) > 10*max(usual, minUsualLatency) {
-			page.incidents[string(slowdown)+": "+name] = []string{fmt.Sprint(median(latencies), " instead of ", usual)}
+			incidents[string(slowdown)+": "+name] = []string{fmt.Sprint(median(latencies), " instead of ", usual)}
+		}
+		if w.isUsual {
+			w.usualLatency[name] = median(latencies)
 		}
 	}
 	// A node cannot be called while it reconnects, which takes less time than passes between two requests. Each
 	// reconnect can therefore fail one gather and one call to an owner.
-	if len(page.incidents[string(missedCall)]) <= 2*len(page.incidents[string(reconnect)]) {
-		delete(page.incidents, string(missedCall))
+	if len(incidents[string(missedCall)]) <= 2*len(incidents[string(reconnect)]) {
+		delete(incidents, string(missedCall))
 	}
-	for _, title := range slices.Sorted(maps.Keys(page.incidents)) {
+	for _, title := range slices.Sorted(maps.Keys(incidents)) {
 		matches := func(p incidentPattern) bool { return strings.HasPrefix(title, string(p)) }
 		if slices.ContainsFunc(slices.Concat(w.allowed, w.alwaysAllowed), matches) {
 			continue
@@ -103,7 +136,7 @@ func (w *week) finishStep() {
 		if matches(slowdown) {
 			report = w.latef
 		}
-		details := page.incidents[title]
+		details := incidents[title]
 		report("%d × %s\n%s", len(details), title, strings.Join(details[:min(len(details), 3)], "\n"))
 	}
 }
@@ -112,13 +145,7 @@ func median(all []time.Duration) time.Duration {
 	return slices.Sorted(slices.Values(all))[len(all)/2].Round(100 * time.Microsecond)
 }
 
-func (w *week) recordUsualLatencies() {
-	w.journal.mu.Lock()
-	defer w.journal.mu.Unlock()
-	for name, latencies := range w.journal.page.latencies {
-		w.usualLatency[name] = median(latencies)
-	}
-}
+func (w *week) recordUsualLatencies() { w.isUsual = true }
 
 // eventually fails the step unless check succeeds in time.
 func (w *week) eventually(check func() error) {
@@ -128,12 +155,24 @@ func (w *week) eventually(check func() error) {
 	}
 }
 
+// ownership and totals are described in the service.
+type (
+	ownership struct {
+		Node          string
+		Members       int
+		Keys, Running []string
+		IsLeading     bool
+		Present       map[string][]string
+	}
+	totals struct{ Increments, DeadLetters int }
+)
+
 // awaitTasks waits until the copies see each other, one of them leads, every task runs on its owner, and every copy
 // of the directory says so.
 func (w *week) awaitTasks() {
 	w.t.Helper()
 	w.eventually(func() error {
-		ready := w.listReady()
+		ready := w.listRunning()
 		leaders, tasks := 0, 0
 		owned := map[string][]string{}
 		var views []ownership
@@ -142,12 +181,13 @@ func (w *week) awaitTasks() {
 			if err != nil {
 				return err
 			}
-			slices.Sort(own.Keys)
-			running := w.journal.listTerms(p.name, "task")
+			running := own.Running
 			if own.Members != len(ready) || !slices.Equal(running, own.Keys) {
 				return fmt.Errorf("%s sees %d of %d members, owns %v and runs %v", p.name, own.Members, len(ready), own.Keys, running)
 			}
-			leaders += len(w.journal.listTerms(p.name, "leader"))
+			if own.IsLeading {
+				leaders++
+			}
 			tasks += len(running)
 
 			views = append(views, own)
@@ -170,14 +210,14 @@ func (w *week) awaitTasks() {
 func (w *week) expectFairShares(features ...string) {
 	w.t.Helper()
 	for _, feature := range features {
-		w.checkShares(feature, w.journal.listRuns(feature), 0)
+		w.checkShares(feature, w.readPage().listRuns(feature), 0)
 	}
 }
 
 func (w *week) expectFairSharesOfWeek(features ...string) {
 	w.t.Helper()
 	for _, feature := range features {
-		w.checkShares(feature, w.journal.listAllRuns(feature), 0)
+		w.checkShares(feature, w.listRuns(feature), 0)
 	}
 }
 
@@ -185,9 +225,9 @@ func (w *week) expectFairSharesOfWeek(features ...string) {
 // if it is just renewing its pull request. Such a copy therefore gets a second chance.
 func (w *week) expectBurstIsShared(size int) {
 	w.t.Helper()
-	features := []string{"long message", "long job"}
-	excused := len(w.listReady()) / 5
-	isUnfair := func(feature string) bool { return !areFair(w.countShares(w.journal.listRuns(feature)), excused) }
+	features := []string{"long-message", "long-job"}
+	excused := len(w.listRunning()) / 5
+	isUnfair := func(feature string) bool { return !areFair(w.countShares(w.readPage().listRuns(feature)), excused) }
 
 	w.sendBurst(size)
 	if slices.ContainsFunc(features, isUnfair) {
@@ -195,14 +235,14 @@ func (w *week) expectBurstIsShared(size int) {
 	}
 
 	for _, feature := range features {
-		w.checkShares(feature, w.journal.listRuns(feature), excused)
+		w.checkShares(feature, w.readPage().listRuns(feature), excused)
 	}
 }
 
 func (w *week) checkShares(feature string, runs []run, excused int) {
 	w.t.Helper()
 	shares := w.countShares(runs)
-	w.journal.logf("shares of %s: %v", feature, shares)
+	w.logf("shares of %s: %v", feature, shares)
 	if !areFair(shares, excused) {
 		w.errorf("the shares of %q are %v", feature, shares)
 	}
@@ -212,10 +252,10 @@ func (w *week) checkShares(feature string, runs []run, excused int) {
 func (w *week) countShares(runs []run) (shares []int) {
 	counts := map[string]int{}
 	for _, r := range runs {
-		counts[r.process]++
+		counts[r.node]++
 	}
 
-	for _, p := range w.listReady() {
+	for _, p := range w.listRunning() {
 		shares = append(shares, counts[p.name])
 	}
 	return shares
@@ -238,8 +278,10 @@ func areFair(shares []int, excused int) bool {
 func (w *week) expectAtMostTwoMovesPerTask() {
 	w.t.Helper()
 	moves := map[string]int{}
-	for _, r := range w.journal.listRuns("task") {
-		moves[r.id]++
+	for _, e := range w.readPage().entries {
+		if strings.HasPrefix(e.text, "task started") {
+			moves[e.detail]++
+		}
 	}
 	maps.DeleteFunc(moves, func(_ string, count int) bool { return count <= 2 })
 	if len(moves) > 0 {
@@ -250,15 +292,15 @@ func (w *week) expectAtMostTwoMovesPerTask() {
 func (w *week) expectEverythingHandled() {
 	w.t.Helper()
 	err := poll(settleTimeout, func() error {
-		if missing := w.journal.listUnhandled("", "queue", "key", "event", "job", "batch"); len(missing) > 0 {
+		if missing := w.listUnhandled("", "queue", "key", "event", "job", "batch"); len(missing) > 0 {
 			return fmt.Errorf("no copy has handled %v", missing)
 		}
-		for _, p := range w.listReady() {
-			if missing := w.journal.listUnhandled(p.name, "broadcast"); len(missing) > 0 {
+		for _, p := range w.listRunning() {
+			if missing := w.listUnhandled(p.name, "broadcast"); len(missing) > 0 {
 				return fmt.Errorf("%s has not handled %v", p.name, missing)
 			}
 		}
-		want := totals{Increments: w.journal.countSent("key") + w.journal.countSent("state"), DeadLetters: 1}
+		want := totals{Increments: len(w.listSent("key")) + len(w.listSent("visit")), DeadLetters: 1}
 		got, err := getJSON[totals](w.pickReady().url + "/totals")
 		if err == nil && got != want {
 			return fmt.Errorf("the service has stored %+v, want %+v", got, want)
@@ -271,9 +313,22 @@ func (w *week) expectEverythingHandled() {
 	case err != nil:
 		natstest.Violationf(w.t, "%v", err)
 	}
-	if gap, ok := w.journal.findLongestGap("tick"); !ok || gap > 3*tickInterval {
+	if gap, ok := findLongestGap(w.listRuns("schedule")); !ok || gap > 3*tickInterval {
 		w.errorf("the cron job has not run for %v", gap)
 	}
+}
+
+// findLongestGap returns the longest time without a run since the first one, if there was one.
+func findLongestGap(runs []run) (longest time.Duration, ok bool) {
+	times := []time.Time{time.Now()}
+	for _, r := range runs {
+		times = append(times, r.at)
+	}
+	slices.SortFunc(times, time.Time.Compare)
+	for i, at := range times[1:] {
+		longest = max(longest, at.Sub(times[i]))
+	}
+	return longest, len(times) > 1
 }
 
 // expectResources allows 2 % more goroutines, because periodic work starts short-lived ones.
@@ -281,7 +336,7 @@ func (w *week) expectResources(atStart resources) {
 	w.t.Helper()
 	w.eventually(func() error {
 		now := w.countResources()
-		w.journal.logf("resources: %+v, and at the start %+v", now, atStart)
+		w.logf("resources: %+v, and at the start %+v", now, atStart)
 		if now.consumers > atStart.consumers || now.connections != atStart.connections || now.goroutines > atStart.goroutines*102/100 {
 			return fmt.Errorf("the cluster has %+v, and began with %+v", now, atStart)
 		}

@@ -73,7 +73,7 @@ func (s *service) try(ctx context.Context, operation, id string) (result any, er
 	case "queue":
 		return nil, s.node.Send(ctx, cluster.Any(), queued{id}, unique)
 	case "key":
-		return nil, s.node.Send(ctx, cluster.Key("balance"), keyed{id}, unique)
+		return nil, s.node.Send(ctx, cluster.Key(s.chooseAccount(id)), keyed{id}, unique)
 	case "lane":
 		return nil, s.node.Send(ctx, cluster.Lane(id), laned{id}, unique)
 	case "delay":
@@ -95,7 +95,18 @@ func (s *service) try(ctx context.Context, operation, id string) (result any, er
 	case "schedule":
 		return nil, s.node.Schedule(ctx, name, "@at "+time.Now().UTC().Format(time.RFC3339), tick{id})
 	case "call":
-		return cluster.Call(ctx, s.node, cluster.Any(), call{id}, cluster.Idempotent())
+		if s.IsCompared { // Its calls must outlast a crash.
+			return cluster.Call(ctx, s.node, cluster.Any(), call{id}, cluster.Idempotent())
+		}
+		return cluster.Call(ctx, s.node, cluster.Any(), call{id})
+	case "owner-call":
+		owner, _ := s.node.View().Owner(question{}.Kind(), id)
+		return cluster.Call(ctx, s.node, cluster.To(owner.ID), question{id})
+	case "topic-read":
+		return nil, s.readTopic(ctx)
+	case "visit":
+		// If requests shared a key, an update whose reply is late would rightly fail with an unknown outcome.
+		return s.accounts.Update(ctx, "visitor-"+id, increment)
 	case "refusal":
 		return cluster.Call(ctx, s.node, cluster.Any(), refusal{id}, cluster.Pick(cluster.PickFunc(s.pickSelf)))
 	case "gather":
@@ -123,6 +134,21 @@ func (s *service) try(ctx context.Context, operation, id string) (result any, er
 		})
 	}
 	panic("unknown operation " + operation)
+}
+
+// chooseAccount spreads the deposits over ten keys, except that the comparison follows one balance.
+func (s *service) chooseAccount(id string) string {
+	if s.IsCompared {
+		return "balance"
+	}
+	return "account-" + id[len(id)-1:]
+}
+
+func (s *service) readTopic(ctx context.Context) (failures error) {
+	for _, err := range cluster.Read[said](ctx, s.node, topic, cluster.Last(20)) {
+		failures = errors.Join(failures, err)
+	}
+	return failures
 }
 
 func (s *service) pickSelf(kind string, _ []cluster.Member) string {

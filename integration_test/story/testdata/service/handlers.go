@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -31,6 +33,10 @@ type (
 	job       body
 	saga      body
 	tick      body
+	oldTick   body
+	upload    body
+	video     body
+	row       body
 )
 
 func (queued) Kind() string    { return "queue" }
@@ -49,6 +55,10 @@ func (said) Kind() string      { return "topic" }
 func (job) Kind() string       { return "job" }
 func (saga) Kind() string      { return "saga" }
 func (tick) Kind() string      { return "schedule" }
+func (oldTick) Kind() string   { return "old-schedule" }
+func (upload) Kind() string    { return "long-message" }
+func (video) Kind() string     { return "long-job" }
+func (row) Kind() string       { return "batch" }
 
 func (call) Returns(string)     {}
 func (refusal) Returns(string)  {}
@@ -56,29 +66,75 @@ func (question) Returns(string) {}
 
 var errSoldOut = &cluster.HandlerError{Code: 409, Message: "sold out"}
 
+const (
+	shortWork = 20 * time.Millisecond
+	longWork  = 3 * time.Second
+	badRow    = "17"
+)
+
 func (s *service) registerHandlers() {
-	cluster.Handle(s.node, accept[queued])
-	cluster.Handle(s.node, accept[delayed])
-	cluster.Handle(s.node, accept[broadcast])
-	cluster.Handle(s.node, accept[tick])
-	cluster.Handle(s.node, accept[laned], cluster.PerLane(limitLane))
+	cluster.Handle(s.node, handleFor[queued](shortWork))
+	cluster.Handle(s.node, handleFor[broadcast](shortWork))
+	cluster.Handle(s.node, handleFor[tick](shortWork))
+	cluster.Handle(s.node, handleFor[upload](longWork))
+	cluster.Handle(s.node, importRow)
 	cluster.Handle(s.node, s.deposit)
+	cluster.Subscribe(s.node, "audit", handleFor[paid](shortWork))
+	if s.HasOldFeatures {
+		cluster.Handle(s.node, handleFor[oldTick](shortWork))
+	}
+
+	cluster.HandleCall(s.node, answerAfter[call](shortWork))
+	cluster.HandleCall(s.node, func(context.Context, *cluster.Msg[question]) (string, error) { return "answer", nil })
+
+	jobs.Handle(s.node, answerAfter[job](shortWork))
+	jobs.Handle(s.node, answerAfter[video](longWork))
+}
+
+func (s *service) registerRareHandlers() {
+	cluster.Handle(s.node, accept[delayed])
+	cluster.Handle(s.node, accept[laned], cluster.PerLane(limitLane))
 	cluster.Handle(s.node, s.holdUntilLeaving)
 	cluster.Handle(s.node, failOnce, cluster.Retry(cluster.RetryPolicy{Min: 100 * time.Millisecond}))
 	cluster.Handle(s.node, failPermanently, cluster.OnDeadLetter(reportDeadLetter))
-	cluster.Subscribe(s.node, "audit", accept[paid])
-
-	cluster.HandleCall(s.node, answer[call])
-	cluster.HandleCall(s.node, answer[question])
 	cluster.HandleCall(s.node, func(context.Context, *cluster.Msg[refusal]) (string, error) { return "", errSoldOut })
-
-	jobs.Handle(s.node, answer[job])
 	jobs.Handle(s.node, reserveAndReject)
 }
 
-func accept[T any](context.Context, *cluster.Msg[T]) error { return nil }
+type message interface {
+	~struct{ ID string }
+	cluster.Message
+}
 
-func answer[T any](context.Context, *cluster.Msg[T]) (string, error) { return "answer", nil }
+// work reports a run, and takes some time. A tick has no ID in its body.
+func work[T message](ctx context.Context, m *cluster.Msg[T], duration time.Duration) error {
+	reportRun(m.Body.Kind(), cmp.Or(body(m.Body).ID, m.ID))
+	select {
+	case <-time.After(duration):
+		return nil
+	case <-ctx.Done():
+		report(event{Operation: m.Body.Kind(), Text: fmt.Sprint("handler canceled: ", context.Cause(ctx))})
+		return context.Cause(ctx)
+	}
+}
+
+func handleFor[T message](duration time.Duration) func(context.Context, *cluster.Msg[T]) error {
+	return func(ctx context.Context, m *cluster.Msg[T]) error { return work(ctx, m, duration) }
+}
+
+func answerAfter[T message](duration time.Duration) func(context.Context, *cluster.Msg[T]) (string, error) {
+	return func(ctx context.Context, m *cluster.Msg[T]) (string, error) { return "answer", work(ctx, m, duration) }
+}
+
+func importRow(ctx context.Context, m *cluster.Msg[row]) error {
+	err := work(ctx, m, time.Second)
+	if m.Body.ID == badRow {
+		return cluster.Permanent(errors.New("invalid row"))
+	}
+	return err
+}
+
+func accept[T any](context.Context, *cluster.Msg[T]) error { return nil }
 
 // The dispatcher asks for the limits periodically, so only the first call for each lane counts.
 var seenLanes sync.Map
@@ -92,13 +148,14 @@ func limitLane(lane string) cluster.LaneLimit {
 
 // deposit retries by itself, like an operation, so that a long election does not change the number of its attempt.
 func (s *service) deposit(ctx context.Context, m *cluster.Msg[keyed]) error {
-	return poll(ctx, func() error {
+	err := poll(ctx, func() error {
 		_, err := s.accounts.Update(ctx, m.Key, increment, state.By(m))
 		if err != nil {
 			report(event{Operation: "key", Text: "error " + err.Error()})
 		}
 		return err
 	})
+	return errors.Join(err, work(ctx, m, shortWork))
 }
 
 func increment(balance *int) error {

@@ -11,11 +11,12 @@ import (
 
 // event is described in the test's journal.
 type event struct {
-	Text      string `json:",omitempty"`
-	Operation string `json:",omitempty"`
-	ID        string `json:",omitempty"`
-	Counter   int    `json:",omitempty"`
-	Detail    string `json:",omitempty"`
+	Text      string    `json:",omitempty"`
+	Operation string    `json:",omitempty"`
+	ID        string    `json:",omitempty"`
+	Counter   int       `json:",omitempty"`
+	Detail    string    `json:",omitempty"`
+	Began     time.Time `json:",omitzero"`
 }
 
 func report(e event) {
@@ -24,6 +25,10 @@ func report(e event) {
 
 func reportf(format string, args ...any) {
 	report(event{Text: fmt.Sprintf(format, args...)})
+}
+
+func reportRun(operation, id string) {
+	report(event{Operation: operation, ID: id, Began: time.Now()})
 }
 
 // logReporter reports warnings and errors. Other log lines are only details, which are not compared.

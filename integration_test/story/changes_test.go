@@ -1,6 +1,6 @@
 //go:build long
 
-package comparison
+package story
 
 import "regexp"
 

@@ -2,21 +2,50 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/presence"
 )
 
 const (
-	election = "boss"
-	spread   = "poll"
-	topic    = "chat"
+	election  = "boss"
+	spread    = "poll"
+	oldSpread = "scrape"
+	topic     = "chat"
 )
 
-var taskKeys = []string{"a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"}
+// listTasks returns the keys of each spread. The allowances of the comparison are for twelve.
+func (s *service) listTasks() map[string][]string {
+	if s.IsCompared {
+		return map[string][]string{spread: listIDs("device", 12)}
+	}
+	return map[string][]string{spread: listIDs("device", 24), oldSpread: listIDs("target", 6)}
+}
+
+// listOwnedTasks returns the sorted keys whose tasks this node should run.
+func (s *service) listOwnedTasks() (owned []string) {
+	for spread, keys := range s.listTasks() {
+		for _, key := range keys {
+			if owner, _ := s.node.View().Owner(spread, key); owner.ID == s.node.ID() {
+				owned = append(owned, key)
+			}
+		}
+	}
+	slices.Sort(owned)
+	return owned
+}
+
+func listIDs(prefix string, count int) (ids []string) {
+	for i := range count {
+		ids = append(ids, fmt.Sprint(prefix, "-", i))
+	}
+	return ids
+}
 
 // view is the state that the callbacks and watches of the service have reported.
 type view struct {
@@ -42,10 +71,7 @@ func (s *service) checkView(running []string) error {
 		return fmt.Errorf("the sessions are %v", got)
 	}
 
-	owned := slices.DeleteFunc(slices.Clone(taskKeys), func(key string) bool {
-		owner, _ := s.node.View().Owner(spread, key)
-		return owner.ID != s.node.ID()
-	})
+	owned := s.listOwnedTasks()
 	if got := listValues(&s.view.tasks); !slices.Equal(got, owned) {
 		return fmt.Errorf("the tasks are %v, want %v", got, owned)
 	}
@@ -64,6 +90,23 @@ func (s *service) checkView(running []string) error {
 	return nil
 }
 
+func (s *service) registerTasks() error {
+	cluster.Lead(s.node, election, s.lead)
+	s.devices = presence.New[int](s.node, "devices")
+	if s.HasOldFeatures {
+		if err := cluster.Spread(s.node, oldSpread, s.runTask).Set(s.listTasks()[oldSpread]); err != nil {
+			return err
+		}
+	}
+	return cluster.Spread(s.node, spread, s.runTask).Set(s.listTasks()[spread])
+}
+
+func reportLostTerm(ctx context.Context) {
+	if errors.Is(context.Cause(ctx), cluster.ErrTermEnded) {
+		reportf("a term was lost")
+	}
+}
+
 func (s *service) lead(ctx context.Context, _ cluster.Term) error {
 	reportf("leader started")
 	s.view.isLeading.Store(true)
@@ -74,17 +117,25 @@ func (s *service) lead(ctx context.Context, _ cluster.Term) error {
 		reportf("leader resigned")
 	case <-ctx.Done():
 		reportf("leader canceled: %v", context.Cause(ctx))
+		reportLostTerm(ctx)
 	}
 	return nil
 }
 
 func (s *service) runTask(ctx context.Context, key string, _ cluster.Term) error {
-	reportf("task started on %s", s.node.ID())
+	remove, err := s.devices.Add(key, 1)
+	if err != nil {
+		return err
+	}
+	defer remove()
+
+	report(event{Text: "task started on " + s.node.ID(), Detail: key})
 	s.view.tasks.Store(key, key)
 	defer s.view.tasks.Delete(key)
 
 	<-ctx.Done()
 	reportf("task canceled on %s: %v", s.node.ID(), context.Cause(ctx))
+	reportLostTerm(ctx)
 	return nil
 }
 
@@ -138,13 +189,21 @@ func (s *service) watchAccounts(ctx context.Context) {
 	}
 }
 
-// followTopic leaves out the messages of other processes, like watchAccounts.
+// followTopic leaves the messages of other processes out of the comparison, like watchAccounts.
 func (s *service) followTopic(ctx context.Context) {
-	for m, err := range cluster.Follow[said](ctx, s.node, topic, cluster.Last(10)) {
-		switch {
-		case err != nil:
+	start := cluster.Last(0)
+	if s.IsCompared { // Its first message races with the start of this loop.
+		start = cluster.Last(10)
+	}
+
+	for m, err := range cluster.Follow[said](ctx, s.node, topic, start) {
+		if err != nil {
 			reportf("Follow yielded %v", err)
-		case s.isOwn(m.Body.ID):
+			continue
+		}
+
+		reportRun("topic", m.Body.ID)
+		if s.isOwn(m.Body.ID) {
 			report(event{Operation: "topic", ID: m.Body.ID, Text: "followed"})
 		}
 	}

@@ -1,22 +1,14 @@
 //go:build long
 
-package comparison
+package story
 
 import (
-	"flag"
-	"os"
-	"path/filepath"
 	"sync"
 	"testing"
 
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/releasetest"
 )
-
-func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "8") // The weeks mostly wait for their processes.
-	natstest.Main(m)
-}
 
 // The steps to which the tables refer.
 const (
@@ -25,10 +17,14 @@ const (
 	newCluster = "the candidate starts without data"
 )
 
-// runWeek is the story. The candidate is the build to which the service is updated.
-func runWeek(f *fleet, candidate build, newSetup func(*testing.T) setup) {
+// runComparedWeek is the story. The candidate is the build to which the service is updated.
+func runComparedWeek(f *fleet, candidate build, newSetup func(*testing.T) setup) {
 	f.setup = newSetup(f.t)
-	f.schedules = [3]string{1: "@every 24h"} // With one author, no race decides whose declaration is replaced.
+	schedules := [3]string{1: "@every 24h"} // With one author, no race decides whose declaration is replaced.
+	f.adjustSpec = func(index int, spec *serviceSpec) {
+		spec.IsCompared = true
+		spec.Schedule = schedules[index]
+	}
 	replacement := copyStops | f.effectOfStop
 
 	f.beginStep(firstStart, allStart)
@@ -62,7 +58,7 @@ func runWeek(f *fleet, candidate build, newSetup func(*testing.T) setup) {
 	}
 
 	f.beginStep(deployment, replacement)
-	f.schedules = [3]string{"@every 12h", "@every 12h", "@every 12h"}
+	schedules = [3]string{"@every 12h", "@every 12h", "@every 12h"}
 	f.replaceAll()
 	f.serve()
 
@@ -85,7 +81,7 @@ func runWeek(f *fleet, candidate build, newSetup func(*testing.T) setup) {
 	f.tearDown()
 }
 
-func TestWeek(t *testing.T) {
+func TestComparedWeeks(t *testing.T) {
 	natstest.Scenario(t)
 	programs := map[build]string{
 		previous: buildService(t, releasetest.Previous),
@@ -125,24 +121,11 @@ func TestWeek(t *testing.T) {
 	}
 }
 
-func buildService(t *testing.T, commit string) string {
-	program, err := releasetest.BuildProgram(t.TempDir(), commit, "", "testdata/service")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return program
-}
-
 func recordWeek(t *testing.T, programs map[build]string, candidate build, newSetup func(*testing.T) setup) (j *journal) {
 	t.Run(string(candidate), func(t *testing.T) {
-		log, err := os.Create(filepath.Join(t.ArtifactDir(), "events.log"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = log.Close() })
-
-		j = newJournal(log)
-		runWeek(&fleet{journal: j, t: t, programs: programs, running: map[int]*natstest.Child{}}, candidate, newSetup)
+		f := newFleet(t, programs)
+		j = f.journal
+		runComparedWeek(f, candidate, newSetup)
 	})
 	return j
 }
