@@ -12,7 +12,8 @@ import (
 var clusterOperations = []operation{
 	{
 		name: "kinds_handle", size: 300, unit: "kinds", run: measureKinds,
-		note: "3 nodes join, handle 20 messages per kind and leave",
+		maxRatio: 22, // See measureSteadyKinds.
+		note:     "3 nodes join, handle 20 messages per kind and leave",
 	},
 	{
 		name: "kinds_steady", size: 300, unit: "kinds", run: measureSteadyKinds,
@@ -25,12 +26,14 @@ var clusterOperations = []operation{
 	},
 	{
 		name: "nodes_join", size: 200, unit: "nodes", run: measureJoin,
-		note: "one more node joins, sets its metadata and leaves, and all see each step; 15 times",
+		maxRatio: 25, // Every node derives a new view of all members.
+		note:     "one more node joins, sets its metadata and leaves, and all see each step; 15 times",
 	},
 	{name: "nodes_idle", size: 200, unit: "nodes", note: "an idle cluster for 3 s", run: measureIdle},
 	{
 		name: "nodes_broadcast", size: 200, unit: "nodes", run: measureNodesBroadcast,
-		note: "200 broadcasts, handled by each node",
+		maxRatio: 40, // For each ack, the server looks whether another node's consumer still needs the message.
+		note:     "200 broadcasts, handled by each node",
 	},
 	{name: "nodes_gather", size: 200, unit: "nodes", note: "Gather from all nodes, 200 times", run: measureNodesGather},
 	{name: "nodes_overview", size: 200, unit: "nodes", note: "Overview and History, 20 times", run: measureNodesOverview},

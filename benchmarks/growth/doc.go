@@ -1,6 +1,6 @@
 // Package growth is the benchmark suite "growth". It runs each operation of the public API at input sizes N and 10 N,
 // and reports how much CPU time, NATS traffic and peak memory grow. Linear cost gives a ratio of 10 and quadratic cost
-// a ratio of 100. The target is 15 at most.
+// a ratio of 100. The target is 15 at most, unless an operation has a bound of its own.
 //
 //	go -C benchmarks run . -suite growth -check
 //	go -C benchmarks run . -suite growth -scale 0.1 -cases state_all,dead_page

@@ -1,6 +1,7 @@
 package growth
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -16,7 +17,8 @@ import (
 const (
 	suiteName = "growth"
 	factor    = 10 // between the two sizes
-	maxRatio  = 15
+
+	defaultMaxRatio = 15
 )
 
 // operation is one row of the results.
@@ -26,6 +28,8 @@ type operation struct {
 	unit string // what size counts
 	// minSize is the lowest small size at which the operation makes sense.
 	minSize int
+	// maxRatio replaces defaultMaxRatio for an operation whose cost is known to grow faster than its input.
+	maxRatio float64
 	// note says what is measured.
 	note string
 	// run prepares an input of t.size, passes the operation to t.measure, and verifies the result.
@@ -89,8 +93,9 @@ func (*Suite) Cases() []string {
 func (*Suite) Targets() []bench.Target {
 	var targets []bench.Target
 	for _, op := range operations {
+		maxRatio := cmp.Or(op.maxRatio, defaultMaxRatio)
 		targets = append(targets, bench.Target{
-			Case: op.name, Says: fmt.Sprintf("at most %d times the cost for %d times the input", maxRatio, factor),
+			Case: op.name, Says: fmt.Sprintf("at most %v times the cost for %d times the input", maxRatio, factor),
 			Met: func(r bench.Result) bool { return r.Ours <= maxRatio },
 		})
 	}
