@@ -32,7 +32,6 @@ func (d *dispatcher) assignReady() {
 			Failures: m.failures, Crashes: m.crashes, Final: d.queues.final[m.seq], Next: encodeDeltas(next),
 		}
 		o.Limits, o.worker = d.limits, m.worker
-		o.Pauses = d.lanes != nil
 		o.More = d.scheduler.hasMore(m.kind)
 		o.ReadAhead = d.countReadAhead(m, next)
 		d.fence += uint64(len(o.Next))

@@ -40,7 +40,6 @@ func (s *Store) Check(ctx context.Context, syncsAlways bool) (*Report, error) {
 	}
 	s.compareWithSeal(r)
 	for _, c := range r.Copies {
-		c.IsPresent = c.IsGroup() || s.exists(streamsDir+"/"+c.Name)
 		if r.IsSealed || !c.IsReplicated() {
 			c.Gaps, c.Positions = nil, nil
 		}

@@ -28,12 +28,11 @@ type Report struct {
 
 // Copy is everything that a server stores of one stream: its messages, its consumers and their Raft groups.
 type Copy struct {
-	Name      string
-	IsPresent bool // The directory of the stream exists.
-	Replicas  int  // as configured; 0 if that is unknown
-	Groups    []string
-	Damage    []Damage // proven
-	Doubts    []Damage // suspected, but not proven
+	Name     string
+	Replicas int // as configured; 0 if that is unknown
+	Groups   []string
+	Damage   []Damage // proven
+	Doubts   []Damage // suspected, but not proven
 	// Unfetched is the end of the Raft snapshot that the blocks lack, if any. nats-server fetches it from the leader.
 	Unfetched Range
 	// SnapshotIndex is the last entry of the Raft log that the snapshot covers.

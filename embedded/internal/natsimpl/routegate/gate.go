@@ -116,9 +116,7 @@ func (g *Gate) Check(c server.ClientAuthentication) bool {
 	case opts.Name == greeterName && opts.Sig == stockTimersQuestion:
 		return timers.Current() == wire.StockElectionTimeout
 	case opts.Name == greeterName && strings.HasPrefix(opts.Sig, vacancyQuestion):
-		return !g.isCompleteWithout(strings.TrimPrefix(opts.Sig, vacancyQuestion), nil)
-	case opts.Name == greeterName && strings.HasPrefix(opts.Sig, vacancyDespiteQuestion):
-		names := strings.Split(strings.TrimPrefix(opts.Sig, vacancyDespiteQuestion), " ")
+		names := strings.Split(strings.TrimPrefix(opts.Sig, vacancyQuestion), " ")
 		return !g.isCompleteWithout(names[0], names[1:])
 	case opts.Name == greeterName && strings.HasPrefix(opts.Sig, standInQuestion):
 		return g.canStandIn(strings.TrimPrefix(opts.Sig, standInQuestion))

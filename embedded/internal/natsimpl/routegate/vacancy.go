@@ -9,25 +9,19 @@ import (
 )
 
 // vacancyQuestion, followed by a name, is the payload of a greeting that a server accepts if the cluster may need a server with
-// that name. An earlier release accepts any question, so acceptance must be the answer that costs no voter.
-const vacancyQuestion = "vacancy for? "
-
-// vacancyDespiteQuestion is like vacancyQuestion. The name is followed by those of the servers that the caller has found
-// running, each after a space. Without them, a server cannot tell a missing route from a missing voter.
-const vacancyDespiteQuestion = "vacancy despite? "
+// that name. A server accepts any question that it does not know, so acceptance must be the answer that costs no voter.
+//
+// The name is followed by those of the servers that the caller has found running, each after a space. Without them, a server
+// cannot tell a missing route from a missing voter.
+const vacancyQuestion = "vacancy despite? "
 
 // ProbeVacancy is like Probe, and reports whether a voter may be down or have the given name, according to the server. The
 // servers in running do not count as down. The caller must have checked the secret, because a wrong one looks like a
 // complete cluster.
 func ProbeVacancy(ctx context.Context, cfg Config, addr, host, name string, running []string) bool {
-	accepts := func(question string) bool {
-		_, verdict, _ := (&Gate{cfg: cfg}).shakeHands(ctx, addr, host, question)
-		return verdict == accepted
-	}
-
-	// An earlier release may understand only the first question.
 	names := append([]string{name}, running...)
-	return accepts(vacancyQuestion+name) && accepts(vacancyDespiteQuestion+strings.Join(names, " "))
+	_, verdict, _ := (&Gate{cfg: cfg}).shakeHands(ctx, addr, host, vacancyQuestion+strings.Join(names, " "))
+	return verdict == accepted
 }
 
 func (g *Gate) isCompleteWithout(name string, running []string) bool {
