@@ -41,7 +41,7 @@ func TestPublishTogether(t *testing.T) {
 		ok    bool
 		total uint64
 	}{{1, true, 3}, {3, false, 3}, {4, true, 6}} {
-		_, err := publishAtomicBatch(t.Context(), js.Conn(), batch(c.first))
+		err := storeAtomically(t.Context(), js.Conn(), batch(c.first))[0].Err
 		i, infoErr := stream.Info(t.Context())
 		if infoErr != nil {
 			t.Fatal(infoErr)

@@ -18,6 +18,10 @@ func syncsBatchOnce(nc *nats.Conn) bool {
 	return slices.Compare(natsio.ParseVersion(nc.ConnectedServerVersion()), natsio.ParseVersion(oldestGroupingServer)) >= 0
 }
 
+func (g *GroupCommit) mayBatch(nc *nats.Conn, ms []*nats.Msg) bool {
+	return !g.Pipelined && fitsAtomicBatch(ms) && syncsBatchOnce(nc)
+}
+
 // isStandalone reports whether nc is connected to a server that is neither part of a cluster nor a leaf node.
 func isStandalone(nc *nats.Conn) bool { return read.IsSingleServer(nc) && nc.IsConnected() }
 
@@ -30,12 +34,16 @@ func (g *GroupCommit) loadSpeed(nc *nats.Conn) speed {
 	return speed{server: server}
 }
 
-// storeAndMeasure is storePipelined for a group on a single server, whose speed it records.
+// storeAndMeasure is storePipelined. If a single server could have got the group as a batch, it also records its speed.
 func (g *GroupCommit) storeAndMeasure(ctx context.Context, nc *nats.Conn, ms []*nats.Msg) []Attempt {
-	last := g.loadSpeed(nc)
+	if !g.mayBatch(nc, ms) || !isStandalone(nc) {
+		attempts, _ := storePipelined(ctx, nc, ms)
+		return attempts
+	}
+
 	stopPing := startPing(ctx, nc)
-	attempts, took := storeAndTime(ctx, nc, ms)
-	next := last.afterGroup(len(ms), took, stopPing(), time.Now())
+	attempts, took := storePipelined(ctx, nc, ms)
+	next := g.loadSpeed(nc).afterGroup(len(ms), took, stopPing(), time.Now())
 
 	isNotStored := func(a Attempt) bool { return a.Seq == 0 }
 	switch {
@@ -51,32 +59,30 @@ func (g *GroupCommit) storeAndMeasure(ctx context.Context, nc *nats.Conn, ms []*
 // That delays no write, whereas a sample would have to be collected first.
 func (g *GroupCommit) publishAlone(
 	ctx context.Context, nc *nats.Conn, publish func(lost error) (uint64, error), lost error,
-) (uint64, error) {
+) (seq uint64, err error) {
 	others := g.inFlight.Add(1) - 1
-	defer g.inFlight.Add(-1)
-	publishAndCount := func() (uint64, error) {
-		seq, err := publish(lost)
+	defer func() {
 		if err == nil { // A refusal needs no sync.
 			g.stored.Add(1)
 		}
-		return seq, err
-	}
+		g.inFlight.Add(-1)
+	}()
 
 	known := g.speed.Load()
-	isDue := others >= busyWrites && (known == nil || time.Now().After(known.expires)) && isStandalone(nc)
+	isExpired := known == nil || time.Now().After(known.expires)
+	isDue := others >= busyWrites && isExpired && isStandalone(nc)
 	if !isDue || !g.isTiming.CompareAndSwap(false, true) {
-		return publishAndCount()
+		return publish(lost)
 	}
 	defer g.isTiming.Store(false)
 
-	last := g.loadSpeed(nc)
 	w := timedWrite{start: time.Now(), inFlight: g.inFlight.Load(), storedAtStart: g.stored.Load()}
 	stopPing := startPing(ctx, nc)
-	seq, err := publishAndCount()
-	w.storedAtEnd = g.stored.Load()
+	seq, err = publish(lost)
+	w.storedAtEnd = g.stored.Load() + 1
 	w.end = time.Now()
 
-	next := last.afterWrite(w, stopPing())
+	next := g.loadSpeed(nc).afterWrite(w, stopPing())
 	if !syncsBatchOnce(nc) {
 		next.perWrite = 0 // Waiting for a group would save no sync.
 	}

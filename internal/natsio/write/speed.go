@@ -1,6 +1,8 @@
 package write
 
 import (
+	"cmp"
+	"math"
 	"time"
 
 	"github.com/catga/catga-go/internal/natsio/flight"
@@ -34,7 +36,7 @@ const (
 	recordLifetime = 5 * time.Minute
 )
 
-// speed is how fast a single server stores the individual writes of a stream. It is immutable.
+// speed is how fast a single server stores the individual writes of a stream.
 type speed struct {
 	server    string // its ID, because a restart can change the settings
 	perWrite  time.Duration
@@ -67,8 +69,8 @@ func (s speed) afterGroup(n int, took, ping time.Duration, now time.Time) speed 
 		lifetime = tentativeLifetime
 	}
 
-	s = s.afterPing(ping).afterWrites(int64(n), took, now)
-	s = s.withTimePerWrite((took-network)/time.Duration(n), now)
+	s.updateRecord(int64(n), took, now)
+	s.updateTimes((took-network)/time.Duration(n), ping, now)
 	s.timed = timedWrite{}
 	s.expires = now.Add(lifetime)
 	return s
@@ -80,33 +82,21 @@ func (s speed) afterWrite(w timedWrite, ping time.Duration) speed {
 	if s.isRough() {
 		earlier = s.timed
 	}
-
-	sinceEarlier := w.storedAtEnd - earlier.storedAtStart - earlier.inFlight
-	s = s.afterPing(ping).afterWrites(sinceEarlier, w.end.Sub(earlier.start), w.end)
+	s.updateRecord(w.storedAtEnd-earlier.storedAtStart-earlier.inFlight, w.end.Sub(earlier.start), w.end)
 
 	// Writes need not be sent in the order in which they began, so only those that have ended count as ahead of this one.
 	// The result is too low if some were on their way back.
 	waited := w.end.Sub(w.start) - ping
-	s = s.withTimePerWrite(waited/time.Duration(max(w.storedAtEnd-w.storedAtStart, 1)), w.end)
+	s.updateTimes(waited/time.Duration(w.storedAtEnd-w.storedAtStart), ping, w.end)
 	s.timed = w
 	s.expires = w.end.Add(tentativeLifetime)
 	return s
 }
 
-// afterPing disregards a single ping that is slower than its predecessor.
-func (s speed) afterPing(ping time.Duration) speed {
-	s.roundTrip = ping
-	if !s.expires.IsZero() {
-		s.roundTrip = min(ping, s.ping)
-	}
-	s.ping = ping
-	return s
-}
-
-// afterWrites updates the record, given how many writes have both begun and ended within a period.
-func (s speed) afterWrites(n int64, period time.Duration, now time.Time) speed {
+// updateRecord takes the number of writes that have both begun and ended within a period.
+func (s *speed) updateRecord(n int64, period time.Duration, now time.Time) {
 	if n < sampleSize {
-		return s
+		return
 	}
 
 	perWrite := period / time.Duration(n)
@@ -114,39 +104,35 @@ func (s speed) afterWrites(n int64, period time.Duration, now time.Time) speed {
 		s.record = perWrite
 		s.recordExpires = now.Add(recordLifetime)
 	}
-	return s
 }
 
-func (s speed) withTimePerWrite(measured time.Duration, now time.Time) speed {
-	s.perWrite = measured
+// updateTimes disregards a single slow ping, and writes that are slower than the record.
+func (s *speed) updateTimes(perWrite, ping time.Duration, now time.Time) {
+	s.roundTrip = min(cmp.Or(s.ping, ping), ping)
+	s.ping = ping
+
+	s.perWrite = perWrite
 	if now.Before(s.recordExpires) {
-		s.perWrite = min(measured, s.record)
+		s.perWrite = min(perWrite, s.record)
 	}
-	return s
 }
 
 func (s speed) isRough() bool { return !s.timed.start.IsZero() }
 
-// minBatch returns the size from which an atomic batch is faster than pipelined writes, and false if it never is.
-func (s speed) minBatch() (int, bool) {
+// minBatch returns the size from which an atomic batch is faster than pipelined writes.
+func (s speed) minBatch() int {
 	saved := s.perWrite - batchedWriteTime
 	if saved <= 0 {
-		return 0, false
+		return math.MaxInt
 	}
-	return max(batchCost, int(batchTime/saved)), true
-}
-
-// favorsBatch reports whether n messages are faster as an atomic batch.
-func (s speed) favorsBatch(n int) bool {
-	size, ok := s.minBatch()
-	return ok && n >= size
+	return max(batchCost, int(batchTime/saved))
 }
 
 // needsSample reports whether a group of n has to begin with a pipelined sample. A group that is pipelined anyway measures
 // itself.
 func (s speed) needsSample(n int, now time.Time) bool {
 	isUnknown := s.expires.IsZero() || s.isRough()
-	isOutdated := now.After(s.expires) && s.favorsBatch(n)
+	isOutdated := now.After(s.expires) && n >= s.minBatch()
 	return isUnknown || isOutdated
 }
 
@@ -160,8 +146,8 @@ func (s speed) policy() (p flight.GroupPolicy, mayQueue bool) {
 		return flight.GroupPolicy{Busy: unmeasuredWrites, MinSize: sampleSize}, true
 	}
 
-	size, ok := s.minBatch()
-	if !ok {
+	size := s.minBatch()
+	if size > flight.MaxGroupSize {
 		return p, false
 	}
 

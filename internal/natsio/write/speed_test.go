@@ -25,7 +25,7 @@ func TestWhichGroupsAreAtomic(t *testing.T) {
 			s = s.afterGroup(sampleSize, m.took, m.ping, time.Unix(1, 0))
 		}
 
-		small, large := s.favorsBatch(sampleSize), s.favorsBatch(batchLimit)
+		small, large := sampleSize >= s.minBatch(), batchLimit >= s.minBatch()
 		if small != test.small || large != test.large {
 			t.Errorf("%s: small and large groups are atomic: %t, %t, want %t, %t", name, small, large, test.small, test.large)
 		}
