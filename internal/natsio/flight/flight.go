@@ -49,6 +49,13 @@ func (r *Registry[K, V]) Acquire(key K, create func() V) (value V, release func(
 	}
 }
 
+// Len returns the number of values that are held.
+func (r *Registry[K, V]) Len() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.entries)
+}
+
 // Values returns the values that are held, in no particular order.
 func (r *Registry[K, V]) Values() []V {
 	r.mu.Lock()
