@@ -153,7 +153,7 @@ var exceptions = []exception{
 	},
 	{
 		name: earlyRemoval, page: "jobs.md",
-		sentence: "A done or rejected job is retained for 24 hours, or [less if its bucket fills up]",
+		sentence: "A finished job is kept until its [retention](limits.md#jobs) is over, unless [its bucket fills up]",
 	},
 	{
 		name: missedBroadcast, page: "guarantees.md",
