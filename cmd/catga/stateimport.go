@@ -35,8 +35,8 @@ func newStateImport(t *target) *cobra.Command {
 		Long: `Stores the values that "catga state export" has written, from a file or from standard input. It also accepts one JSON
 array of such entries. The whole input is checked before anything is written.
 
-A key that has a value keeps it unless you pass --overwrite, and no key is deleted. Values keep their expiry times, and
-those that have expired are skipped.
+A key that has a value keeps it unless you pass --overwrite, and no key is deleted. Values keep their expiry times to
+within the latency of the write, and those that have expired are skipped.
 
 An import is not atomic, so services see it in parts. After an interruption, repeat the command to complete it.`,
 		Example: `  catga state import accounts accounts.jsonl

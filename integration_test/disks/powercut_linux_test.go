@@ -34,6 +34,11 @@ const repairLine = "completed a batch of writes"
 
 // A cut at a random instant hardly ever falls between the removal of a block and the next sync, so most rounds let the kernel
 // stop the server at a change of a directory. The store outlives the rounds, which therefore hit one change after the other.
+//
+// A plain nats-server with "sync_interval: always" shows the loss without a power cut. Create a stream with
+// max_msgs_per_subject 1, allow_atomic and max_bytes 120000, and publish 32,000 bytes to one key and a byte to another.
+// Overwrite the first key in a batch, while "strace -f -P msgs/2.blk -e inject=fsync:signal=KILL:when=2"
+// kills the server before its sync. Then drop the unsynced write by truncating 2.blk to its previous size, and restart.
 func TestPowerCutsLoseNoValue(t *testing.T) {
 	natstest.Scenario(t)
 	shop := wire.Cluster("shop")
