@@ -38,7 +38,7 @@ func (r *Registry) removeRevivedLocks() {
 		if !natsio.Sleep(r.ctx, retries.Next(r.ctx)+rand.N(spread)) {
 			return
 		}
-		if err := r.removeUnusedRecords(); err != nil {
+		if err := r.removeLocks(r.isUnused); err != nil {
 			r.log.Debug("cannot look for revived locks; retrying", "err", err)
 			continue
 		}
@@ -47,20 +47,10 @@ func (r *Registry) removeRevivedLocks() {
 	}
 }
 
-// removeUnusedRecords deletes the records that name this incarnation, although it neither holds nor acquires their keys. No
-// later attempt adopts an existing record, so deleting one by its revision cannot end a term.
-func (r *Registry) removeUnusedRecords() error {
+// isUnused reports whether a record names this incarnation, although it neither holds nor acquires its key. No later attempt
+// adopts an existing record, so deleting it by its revision cannot end a term.
+func (r *Registry) isUnused(m read.Message) bool {
 	own := r.keeper.Own()
-	var unused []read.Message
-	for m, err := range r.store.Locks(r.ctx) {
-		if err != nil {
-			return err
-		}
-
-		h := schema.Change{Data: m.Data}.Holder()
-		if h.Node == own.ID && h.Incarnation == own.Incarnation && !r.locks.isInUse(m.Subject) {
-			unused = append(unused, m)
-		}
-	}
-	return forEachLock(unused, func(m read.Message) error { return r.store.Unlock(r.ctx, m.Subject, m.Seq) })
+	h := schema.Change{Data: m.Data}.Holder()
+	return h.Node == own.ID && h.Incarnation == own.Incarnation && !r.locks.isInUse(m.Subject)
 }
