@@ -53,7 +53,7 @@ func (x *index) record(m read.Message) {
 	x.entries[m.Subject] = indexEntry{revision: m.Seq, written: m.Time.UnixNano(), hasValue: hasValue}
 	x.pending = append(x.pending, m)
 
-	due := removalOf(m)
+	due := expiry.RemovalOf(m)
 	if hasValue {
 		due = expiry.Of(m)
 	}

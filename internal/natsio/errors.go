@@ -56,6 +56,12 @@ func IsRevisionConflict(err error) bool {
 	return Code(err) == jetstream.JSErrCodeStreamWrongLastSequence
 }
 
+// IsMissingSequence reports whether a deletion has found no message. The code depends on how the server stores its neighbors.
+func IsMissingSequence(err error) bool {
+	const codeNoSequence, codeDeleteFailed = 10043, 10057
+	return Code(err) == codeNoSequence || Code(err) == codeDeleteFailed
+}
+
 // IsReplicating reports whether a conditional write was refused because another write to its subject is not committed
 // yet. That says nothing about the revision, since an election can discard the other write.
 func IsReplicating(err error) bool {

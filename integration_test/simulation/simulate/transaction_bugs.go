@@ -38,8 +38,8 @@ var transactionBugs = []bug{
 	},
 	{
 		name: "lifetime-halved", feature: "expiry", features: expiryFeatures,
-		under: "internal/policy/expiry", function: "Of",
-		old: "return m.Time.Add(lifetime)", new: "if $on { lifetime /= 2 }; $0",
+		under: "internal/policy/expiry", function: "addLifetime",
+		old: "return m.Time.Add(lifetime)", new: "if $on && header == wire.HeaderLifetime { lifetime /= 2 }; $0",
 	},
 	{
 		name: "watcher-ignores-expiry", feature: "expiry", features: expiryFeatures,

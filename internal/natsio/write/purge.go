@@ -38,7 +38,7 @@ func DeleteWithRetries(ctx context.Context, nc *nats.Conn, stream string, seq ui
 func Delete(ctx context.Context, nc *nats.Conn, stream string, seq uint64) (bool, error) {
 	request := fmt.Appendf(nil, `{"seq": %d, "no_erase": true}`, seq)
 	err := requestRemoval(ctx, nc, "$JS.API.STREAM.MSG.DELETE.", stream, request, nil)
-	if code := natsio.Code(err); code == codeDeleteFailed || code == codeNoSequence {
+	if natsio.IsMissingSequence(err) {
 		return false, nil
 	}
 	return err == nil, err
@@ -55,9 +55,3 @@ func requestRemoval(ctx context.Context, nc *nats.Conn, api, stream string, requ
 		return access.ExplainTimeout(nc, natsio.RequestAPI(ctx, nc, api+stream, request, result), api+stream)
 	})
 }
-
-// The server reports a missing sequence with either code, depending on how it stores the neighboring messages.
-const (
-	codeNoSequence   jetstream.ErrorCode = 10043
-	codeDeleteFailed jetstream.ErrorCode = 10057
-)

@@ -5,13 +5,20 @@ package expiry
 import (
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
 
 // Of returns when the value in m expires by the server's clock, or the zero time if it is permanent.
-func Of(m read.Message) time.Time {
-	text := m.Header.Get(wire.HeaderLifetime)
+func Of(m read.Message) time.Time { return addLifetime(m, wire.HeaderLifetime) }
+
+// RemovalOf returns when the server removes m, which is some time after it has expired, or the zero time if it never does.
+func RemovalOf(m read.Message) time.Time { return addLifetime(m, jetstream.MsgTTLHeader) }
+
+func addLifetime(m read.Message, header string) time.Time {
+	text := m.Header.Get(header)
 	if text == "" {
 		return time.Time{}
 	}
