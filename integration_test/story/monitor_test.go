@@ -149,7 +149,7 @@ func readVarz(monitorURL string) (varz, error) { return getJSON[varz](monitorURL
 
 // reportNewConnections also covers the connections that the service cannot see, such as lifelines.
 func (w *week) reportNewConnections() {
-	for _, url := range w.setup.monitorURLs {
+	for _, url := range w.monitorURLs {
 		server, err := readVarz(url)
 		if err != nil {
 			continue // The server is down.
@@ -168,7 +168,7 @@ type resources struct{ consumers, connections, goroutines int }
 var stackSyntax = regexp.MustCompile(`(?m)^(\d+) @.*\n((?:#.*\n)*)`)
 
 func (w *week) countResources() (sum resources) {
-	for _, url := range w.setup.monitorURLs {
+	for _, url := range w.monitorURLs {
 		sum.connections += must(readVarz(url)).Connections
 		sum.consumers += must(getJSON[struct{ Consumers int }](url + "/jsz")).Consumers
 	}

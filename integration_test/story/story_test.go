@@ -59,7 +59,7 @@ func runOrdinaryWeek(t *testing.T, start func(*testing.T) setup) {
 	w.start(3)
 	w.awaitTasks()
 	for i := range 3 {
-		w.step("a copy is replaced", w.setup.effectsOfCopyStop...)
+		w.step("a copy is replaced", w.effectsOfCopyStop...)
 		w.stop(i)
 		w.start(i)
 		w.awaitTasks()
@@ -88,10 +88,10 @@ func runOrdinaryWeek(t *testing.T, start func(*testing.T) setup) {
 	}
 	scaleOutAndIn()
 
-	w.step("a NATS server stops for maintenance, and DNS loses all queries", w.setup.effectsOfServerStop...)
+	w.step("a NATS server stops for maintenance, and DNS loses all queries", w.effectsOfServerStop...)
 	w.allowFromNowOn(finding("server_down"), finding("stream_degraded"), absentServerWarning)
 	w.dns.SetLoss(1)
-	w.setup.stopServer(w.fleet)
+	w.stopServer(w.fleet)
 	w.awaitTasks()
 	w.serveFor(2 * time.Second)
 
@@ -101,8 +101,8 @@ func runOrdinaryWeek(t *testing.T, start func(*testing.T) setup) {
 	scaleOutAndIn()
 	w.dns.SetLoss(0)
 
-	w.step("the server returns", w.setup.effectsOfServerStart...)
-	w.setup.startServer(w.fleet)
+	w.step("the server returns", w.effectsOfServerStart...)
+	w.startServer(w.fleet)
 	w.awaitTasks()
 	w.serveFor(3 * time.Second)
 
