@@ -19,8 +19,8 @@ import (
 // One that does stores a batch of 1,000 at least ten times as fast. Servers do not reveal that setting, so the sender times
 // its writes, and uses a batch from the size at which both ways take equally long. Near that size, an error costs little.
 const (
-	// An atomic batch takes batchTime, and batchedWriteTime for each message.
-	batchTime, batchedWriteTime = 3 * time.Millisecond, 30 * time.Microsecond
+	// An atomic batch takes batchTime, and more for each message. Concurrent senders add the time of their own work.
+	batchTime, bulkWriteTime, concurrentWriteTime = 2 * time.Millisecond, 30 * time.Microsecond, 80 * time.Microsecond
 	// batchCost is how many synced writes take a slow disk as long as an atomic batch.
 	batchCost = 20
 
@@ -119,9 +119,9 @@ func (s *speed) updateTimes(perWrite, ping time.Duration, now time.Time) {
 
 func (s speed) isRough() bool { return !s.timed.start.IsZero() }
 
-// minBatch returns the size from which an atomic batch is faster than pipelined writes.
-func (s speed) minBatch() int {
-	saved := s.perWrite - batchedWriteTime
+// minBatch returns the size from which an atomic batch that takes writeTime per message is faster.
+func (s speed) minBatch(writeTime time.Duration) int {
+	saved := s.perWrite - writeTime
 	if saved <= 0 {
 		return math.MaxInt
 	}
@@ -130,9 +130,9 @@ func (s speed) minBatch() int {
 
 // needsSample reports whether a group of n has to begin with a pipelined sample. A group that is pipelined anyway measures
 // itself.
-func (s speed) needsSample(n int, now time.Time) bool {
+func (s speed) needsSample(n int, writeTime time.Duration, now time.Time) bool {
 	isUnknown := s.expires.IsZero() || s.isRough()
-	isOutdated := now.After(s.expires) && n >= s.minBatch()
+	isOutdated := now.After(s.expires) && n >= s.minBatch(writeTime)
 	return isUnknown || isOutdated
 }
 
@@ -146,7 +146,7 @@ func (s speed) policy() (p flight.GroupPolicy, mayQueue bool) {
 		return flight.GroupPolicy{Busy: unmeasuredWrites, MinSize: sampleSize}, true
 	}
 
-	size := s.minBatch()
+	size := s.minBatch(concurrentWriteTime)
 	if size > flight.MaxGroupSize {
 		return p, false
 	}

@@ -25,9 +25,19 @@ func TestWhichGroupsAreAtomic(t *testing.T) {
 			s = s.afterGroup(sampleSize, m.took, m.ping, time.Unix(1, 0))
 		}
 
-		small, large := sampleSize >= s.minBatch(), batchLimit >= s.minBatch()
+		small, large := sampleSize >= s.minBatch(bulkWriteTime), batchLimit >= s.minBatch(bulkWriteTime)
 		if small != test.small || large != test.large {
 			t.Errorf("%s: small and large groups are atomic: %t, %t, want %t, %t", name, small, large, test.small, test.large)
+		}
+	}
+}
+
+// Hundreds of senders keep a server busy that does not sync, so their own work shows in its time per write.
+func TestSendersDoNotQueueForTheirOwnWork(t *testing.T) {
+	for perWrite, want := range map[time.Duration]bool{60 * time.Microsecond: false, 140 * time.Microsecond: true} {
+		s := speed{perWrite: perWrite, expires: time.Unix(1, 0)}
+		if _, got := s.policy(); got != want {
+			t.Errorf("writes that take %v may queue: %t, want %t", perWrite, got, want)
 		}
 	}
 }
