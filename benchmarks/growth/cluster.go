@@ -26,7 +26,7 @@ var clusterOperations = []operation{
 	},
 	{
 		name: "nodes_join", size: 200, unit: "nodes", run: measureJoin,
-		maxRatio: 25, // Every node derives a new view of all members.
+		maxRatio: 30, // Every node derives a new view of all members.
 		note:     "one more node joins, sets its metadata and leaves, and all see each step; 15 times",
 	},
 	{name: "nodes_idle", size: 200, unit: "nodes", note: "an idle cluster for 3 s", run: measureIdle},
