@@ -30,7 +30,7 @@ const (
 	// unmeasuredWrites may be in flight before the first measurement. Even a hard disk syncs them within RequestTimeout.
 	unmeasuredWrites = 128
 
-	// tentativeLifetime is how long a measurement counts that rests on a single write or a single ping.
+	// tentativeLifetime is how long a measurement counts that rests on a single write.
 	tentativeLifetime = 100 * time.Millisecond
 	// recordLifetime is how long the fastest writes of a server count.
 	recordLifetime = 5 * time.Minute
@@ -38,10 +38,11 @@ const (
 
 // speed is how fast a single server stores the individual writes of a stream.
 type speed struct {
-	server    string // its ID, because a restart can change the settings
-	perWrite  time.Duration
-	roundTrip time.Duration
-	ping      time.Duration // the latest one
+	server     string // its ID, because a restart can change the settings
+	perWrite   time.Duration
+	roundTrip  time.Duration
+	ping       time.Duration // the latest one
+	isDoubtful bool          // perWrite is low because of a single long ping
 
 	// A busy machine can make any server look slow, but nothing makes a slow one look fast. The least time per write,
 	// including its share of the round trip, therefore caps perWrite until recordExpires.
@@ -61,18 +62,12 @@ type timedWrite struct {
 
 // afterGroup returns the speed after a group of n pipelined writes.
 func (s speed) afterGroup(n int, took, ping time.Duration, now time.Time) speed {
-	// A busy process can be slow to notice a ping, so the first one does not count as the time of the network. If it would
-	// matter, the next group repeats the measurement.
-	network := min(s.ping, ping)
-	lifetime := flight.VerdictLifetime
-	if s.expires.IsZero() && ping > took/2 {
-		lifetime = tentativeLifetime
-	}
-
+	s.isDoubtful = s.expires.IsZero() && ping > took/2
+	s.updatePing(ping)
 	s.updateRecord(int64(n), took, now)
-	s.updateTimes((took-network)/time.Duration(n), ping, now)
+	s.updatePerWrite((took-s.roundTrip)/time.Duration(n), now)
 	s.timed = timedWrite{}
-	s.expires = now.Add(lifetime)
+	s.expires = now.Add(flight.VerdictLifetime)
 	return s
 }
 
@@ -87,7 +82,8 @@ func (s speed) afterWrite(w timedWrite, ping time.Duration) speed {
 	// Writes need not be sent in the order in which they began, so only those that have ended count as ahead of this one.
 	// The result is too low if some were on their way back.
 	waited := w.end.Sub(w.start) - ping
-	s.updateTimes(waited/time.Duration(w.storedAtEnd-w.storedAtStart), ping, w.end)
+	s.updatePerWrite(waited/time.Duration(w.storedAtEnd-w.storedAtStart), w.end)
+	s.updatePing(ping)
 	s.timed = w
 	s.expires = w.end.Add(tentativeLifetime)
 	return s
@@ -106,11 +102,13 @@ func (s *speed) updateRecord(n int64, period time.Duration, now time.Time) {
 	}
 }
 
-// updateTimes disregards a single slow ping, and writes that are slower than the record.
-func (s *speed) updateTimes(perWrite, ping time.Duration, now time.Time) {
+// updatePing disregards a single ping that a busy process has been slow to notice.
+func (s *speed) updatePing(ping time.Duration) {
 	s.roundTrip = min(cmp.Or(s.ping, ping), ping)
 	s.ping = ping
+}
 
+func (s *speed) updatePerWrite(perWrite time.Duration, now time.Time) {
 	s.perWrite = perWrite
 	if now.Before(s.recordExpires) {
 		s.perWrite = min(perWrite, s.record)
@@ -128,12 +126,20 @@ func (s speed) minBatch(writeTime time.Duration) int {
 	return max(batchCost, int(batchTime/saved))
 }
 
+// favorsBatch reports whether a group of n is faster as an atomic batch. In doubt, a needless batch is the smaller loss.
+func (s speed) favorsBatch(n int, writeTime time.Duration) bool {
+	if s.isDoubtful {
+		s.perWrite = s.record
+	}
+	return n >= s.minBatch(writeTime)
+}
+
 // needsSample reports whether a group of n has to begin with a pipelined sample. A group that is pipelined anyway measures
 // itself.
 func (s speed) needsSample(n int, writeTime time.Duration, now time.Time) bool {
 	isUnknown := s.expires.IsZero() || s.isRough()
-	isOutdated := now.After(s.expires) && n >= s.minBatch(writeTime)
-	return isUnknown || isOutdated
+	isOutdated := s.isDoubtful || now.After(s.expires)
+	return isUnknown || (isOutdated && s.favorsBatch(n, writeTime))
 }
 
 // policy says when urgent writes wait for each other, and returns false if they never do. Waiting must not lower their

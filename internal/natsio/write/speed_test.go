@@ -25,7 +25,7 @@ func TestWhichGroupsAreAtomic(t *testing.T) {
 			s = s.afterGroup(sampleSize, m.took, m.ping, time.Unix(1, 0))
 		}
 
-		small, large := sampleSize >= s.minBatch(bulkWriteTime), batchLimit >= s.minBatch(bulkWriteTime)
+		small, large := s.favorsBatch(sampleSize, bulkWriteTime), s.favorsBatch(batchLimit, bulkWriteTime)
 		if small != test.small || large != test.large {
 			t.Errorf("%s: small and large groups are atomic: %t, %t, want %t, %t", name, small, large, test.small, test.large)
 		}
