@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/outcome"
 )
 
 const (
@@ -27,13 +28,12 @@ func (b *bucket) retryConflicts(ctx context.Context, subjects []string, attempt 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 
-	// The callers in one process take turns, because they would otherwise keep invalidating each other's reads.
 	for _, subject := range subjects {
-		release, err := b.turns.Acquire(ctx, subject)
+		leave, err := b.awaitTurn(ctx, subject)
+		defer leave()
 		if err != nil {
-			return fmt.Errorf("timed out behind earlier changes of this key: %w", err)
+			return err
 		}
-		defer release()
 	}
 
 	for conflicts := 1; ; conflicts++ {
@@ -65,4 +65,23 @@ func limitBackoff(conflicts int, attempt, age time.Duration) time.Duration {
 		factor = 4
 	}
 	return min(max(factor*attempt, time.Millisecond), maxBackoff)
+}
+
+// awaitTurn queues the callers in one process per subject, because they would otherwise keep invalidating each other's
+// reads. The caller must call leave, even after an error.
+func (b *bucket) awaitTurn(ctx context.Context, subject string) (leave func(), err error) {
+	ended := make(chan struct{})
+	before, busy := b.queues.Swap(subject, ended)
+	leave = func() {
+		b.queues.CompareAndDelete(subject, ended)
+		close(ended)
+	}
+	if busy {
+		select {
+		case <-before.(chan struct{}):
+		case <-ctx.Done(): // The next caller starts early, which costs it a conflict at worst.
+			return leave, fmt.Errorf("timed out behind earlier changes of this key: %w", outcome.Ended(ctx))
+		}
+	}
+	return leave, nil
 }

@@ -2,6 +2,7 @@ package state_test
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"time"
 
@@ -33,5 +34,28 @@ func TestAllEndsWithoutNATS(t *testing.T) {
 				t.Errorf("%s took %v: %v", name, took, err)
 			}
 		}
+	})
+}
+
+// A change function that never returns fails the call that is next in line, but not the calls after it.
+func TestStuckChangeDoesNotBlockItsKey(t *testing.T) {
+	clustertest.FakeTime(t, func(t *testing.T) {
+		s, err := state.Open[int](t.Context(), clustertest.New(t).Node("n", nil), "counters")
+		noError(t, err)
+
+		mayReturn := make(chan struct{})
+		var stuck sync.WaitGroup
+		stuck.Go(func() {
+			_, _ = s.Update(t.Context(), "k", func(*int) error {
+				<-mayReturn
+				return nil
+			})
+		})
+		defer stuck.Wait()
+		defer close(mayReturn)
+		time.Sleep(time.Second)
+
+		_ = increment(t, s, "k")
+		noError(t, increment(t, s, "k"))
 	})
 }
