@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -54,6 +55,31 @@ func TestCanceledUpdatesReturnImmediately(t *testing.T) {
 			isStored := stored[strconv.Itoa(i)] > 0
 			if !errors.Is(err, context.Canceled) || (isStored && !errors.Is(err, cluster.ErrUnknown)) {
 				t.Fatalf("Update() = %v with stored = %v, want context.Canceled, and ErrUnknown for a stored value", err, isStored)
+			}
+		}
+	})
+}
+
+func TestChangeThatOutlastsItsCallHasAKnownOutcome(t *testing.T) {
+	clustertest.FakeTime(t, func(t *testing.T) {
+		s, err := state.Open[int](t.Context(), clustertest.New(t).Node("a", nil), "accounts")
+		noError(t, err)
+
+		_, single := s.Update(t.Context(), "a", func(n *int) error {
+			time.Sleep(time.Minute)
+			*n++
+			return nil
+		})
+		_, several := s.UpdateMany(t.Context(), []string{"a", "b"}, func(values map[string]int) error {
+			time.Sleep(time.Minute)
+			values["a"]++
+			return nil
+		})
+
+		for _, err := range []error{single, several} {
+			isExplained := errors.Is(err, context.DeadlineExceeded) && strings.Contains(err.Error(), "change function")
+			if !isExplained || errors.Is(err, cluster.ErrUnknown) {
+				t.Errorf("the error is %v, want a timeout that names the change function, without ErrUnknown", err)
 			}
 		}
 	})
