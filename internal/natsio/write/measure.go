@@ -43,16 +43,26 @@ func (g *GroupCommit) storeAndMeasure(ctx context.Context, nc *nats.Conn, ms []*
 
 	stopPing := startPing(ctx, nc)
 	attempts, took := storePipelined(ctx, nc, ms)
-	next := g.loadSpeed(nc).afterGroup(len(ms), took, stopPing(), time.Now())
+	ping := stopPing()
 
-	isNotStored := func(a Attempt) bool { return a.Seq == 0 }
+	stored := countStored(attempts) // A refusal needs no sync.
 	switch {
-	case !slices.ContainsFunc(attempts, isNotStored): // A refusal needs no sync.
+	case stored < len(ms) && ctx.Err() != nil:
+		g.speed.Store(nil) // The server may have become too slow for a pipelined group, so the next one takes a sample.
+	case stored >= sampleSize/2:
+		next := g.loadSpeed(nc).afterGroup(stored, took, ping, time.Now())
 		g.speed.Store(&next)
-	case ctx.Err() != nil: // The server may have become too slow for a pipelined group, so the next one takes a sample.
-		g.speed.Store(nil)
 	}
 	return attempts
+}
+
+func countStored(attempts []Attempt) (n int) {
+	for _, a := range attempts {
+		if a.Seq != 0 {
+			n++
+		}
+	}
+	return n
 }
 
 // publishAlone calls publish. If enough writes are ahead of it to show a slow disk, it also renews an expired measurement.
