@@ -113,3 +113,30 @@ func TestOutdatedMemberThatJoinsLaterIsReportedAndPreventsNoRejoin(t *testing.T)
 		}
 	})
 }
+
+func TestObserverDoesNotProbeAnOutdatedMember(t *testing.T) {
+	runSite(t, func(s site) {
+		a := s.join(Config{Node: "a"})
+		var probes atomic.Int32
+		s.addUnleased(a, func(*nats.Msg) { probes.Add(1) })
+		if err := a.Close(); err != nil {
+			s.t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		probes.Store(0)
+
+		observer, err := New(a.nc, Config{Cluster: "test", Node: "observer"})
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		defer observer.Close()
+		if err := observer.Observe(s.t.Context()); err != nil {
+			s.t.Fatal(err)
+		}
+
+		time.Sleep(time.Second)
+		if n := probes.Load(); n > 0 {
+			s.t.Errorf("the observer has sent %d probes", n)
+		}
+	})
+}
