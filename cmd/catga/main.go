@@ -133,6 +133,7 @@ unreachable or has no quorum, or the cluster does not exist.`,
 		root.AddGroup(&cobra.Group{ID: id, Title: title})
 		for _, c := range commands {
 			c.GroupID = id
+			addUsageToErrors(c)
 			root.AddCommand(c)
 		}
 	}
@@ -145,7 +146,6 @@ unreachable or has no quorum, or the cluster does not exist.`,
 	add("run", "Servers and tools:",
 		newDemo(), newServe(t), newBackup(t), newRestore(t), newReplicate(t), newRemove(t), newPermissions(t),
 		newVersion(t))
-	addUsageToErrors(root)
 	root.SetHelpCommandGroupID("run")
 	root.SetCompletionCommandGroupID("run")
 	return root
