@@ -105,7 +105,7 @@ func ListProofs() []Proof {
 		{"A released lock stays free", "gone-returns", "deletion-leaves-no-tombstone"},
 		{"A finished job stays gone", "gone-returns", "revived-job-visible"},
 		{"never outvotes", "survivor-outvoted", "empty-server-votes"},
-		{"never counts toward the quorum", "deposed-leader-revived", "empty-server-follows"},
+		{"never helps a deposed leader", "deposed-leader-revived", "empty-server-follows"},
 		{"never leads without messages", "incomplete-replica-leads", "laggard-skips-messages"},
 		{"Nothing is reported as missing", "false-absence", "timeout-is-not-found"},
 		{"`Drop` removes no message", "lost-event", "drop-takes-neighbors"},
