@@ -293,15 +293,19 @@ func (s *store) settleSend(ctx context.Context, j record, err error) (record, er
 // createRecord stores the first record of a job. If the ID is taken, it returns its holder and the refusal.
 func (s *store) createRecord(ctx context.Context, e jobrecord.Start) (record, error) {
 	s.expireInTest(ctx, e.ID)
-	c, err := s.records.TryUpdate(ctx, record{ID: e.ID}, e) // Most IDs are new, so the first attempt saves the read.
+	c, first := s.records.TryUpdate(ctx, record{ID: e.ID}, e) // Most IDs are new, so the first attempt saves the read.
 	// A full account refuses a write before it compares revisions.
-	if !errors.Is(err, jobstore.ErrConflict) && !errors.Is(err, cluster.ErrFull) {
-		return c.After, err
+	if !errors.Is(first, jobstore.ErrConflict) && !errors.Is(first, cluster.ErrFull) {
+		return c.After, first
 	}
+
 	for {
 		j, err := s.tryUsedID(ctx, e)
 		if errors.Is(err, jobstore.ErrConflict) {
 			continue
+		}
+		if err != nil && j.State == "" && errors.Is(first, cluster.ErrUnknown) {
+			return j, first // The ID is still free, so a leader that awaits its quorum can yet store the first attempt.
 		}
 		if e.KeepsInput && j.State != "" && j.Notes.Incarnation != e.Incarnation && !errors.Is(err, cluster.ErrUnknown) {
 			s.records.RemoveUnusedInput(ctx, e)
