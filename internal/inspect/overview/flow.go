@@ -144,7 +144,7 @@ func (f Flow) withUnstarted(answers map[string]Answer) Flow {
 			if !isReported { // No assignment waits on this node, so any running handler of the kind may be one.
 				started = s.InFlight
 			}
-			canWait = canWait || isReported
+			canWait = canWait || isReported || s.Paused // A paused node is about to refuse its assignment.
 			unstarted -= started
 		}
 	}
