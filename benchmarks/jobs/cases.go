@@ -91,9 +91,6 @@ func (s *Suite) Targets() []bench.Target {
 			Met:     func(r bench.Result) bool { return r.Ratio != nil && met(*r.Ratio) },
 		}
 	}
-	ahead := func(name string, servers int, peer string) bench.Target {
-		return target(name, servers, peer, "ahead of "+peer, func(ratio float64) bool { return ratio > 1 })
-	}
 	atLeast := func(name string, servers int, least float64, peer string) bench.Target {
 		says := fmt.Sprintf("at least %g of %s", least, peer)
 		return target(name, servers, peer, says, func(ratio float64) bool { return ratio >= least })
@@ -104,14 +101,13 @@ func (s *Suite) Targets() []bench.Target {
 	}
 	return []bench.Target{
 		atLeast(caseJobsBacklog, 1, 0.7, peerRiverTuned),
-		atLeast(caseJobsBacklog, 3, 0.6, peerRiverTuned),
+		atLeast(caseJobsBacklog, 3, 0.9, peerRiverTuned),
 		traced(1),
 		traced(3),
 		atLeast(caseJobsBatch, 1, 0.35, peerRiverTuned),
-		atLeast(caseJobsBatch, 3, 0.27, peerRiverTuned),
+		atLeast(caseJobsBatch, 3, 0.5, peerRiverTuned),
 		atLeast(caseBacklog, 3, 0.8, peerJetStream),
-		ahead(caseJobsStart16, 1, peerRiver),
-		ahead(caseJobsStart16, 1, peerRiverTuned),
+		atLeast(caseJobsStart16, 3, 1, peerRiverTuned),
 		atLeast(caseJobsTx16, 3, 1, peerRiverTuned),
 		target(caseJobsMemory, 1, peerJobsTenth, "at most 1.5 times the memory with a tenth of the backlog",
 			func(ratio float64) bool { return ratio <= 1.5 }),

@@ -168,14 +168,13 @@ func TestTargetsJudge(t *testing.T) {
 		good, bad  float64
 	}{
 		{"jobs_backlog", "river tuned", 1, 70, 69},
-		{"jobs_backlog", "river tuned", 3, 60, 59},
+		{"jobs_backlog", "river tuned", 3, 90, 89},
 		{"jobs_backlog", "jobs with otel", 1, 125, 126},
 		{"jobs_backlog", "jobs with otel", 3, 125, 126},
 		{"jobs_batch", "river tuned", 1, 35, 34},
-		{"jobs_batch", "river tuned", 3, 27, 26},
+		{"jobs_batch", "river tuned", 3, 50, 49},
 		{"backlog", "jetstream", 3, 80, 79},
-		{"jobs_start_16", "river", 1, 101, 100},
-		{"jobs_start_16", "river tuned", 1, 101, 100},
+		{"jobs_start_16", "river tuned", 3, 100, 99},
 		{"jobs_tx_16", "river tuned", 3, 100, 99},
 		{"jobs_memory", "a tenth of the jobs", 1, 150, 151},
 		{"send_64", "jetstream", 3, 90, 89},
