@@ -33,4 +33,13 @@
 //	changes_test.go     the intended differences from the previous release
 //	races_test.go       the observations that depend on timing
 //	compare_test.go     how those two tables apply, which unexplained_test.go checks
+//
+// # What a user notices later
+//
+// With -long, a second program is compared on both builds in what a week does not show:
+//
+//	testdata/longterm   the program, which longterm_test.go runs
+//	capacity_test.go    how much fits before ErrFull on servers of 2, 8 and 20 GB, which takes 5 GB of disk space
+//	cost_linux_test.go  the stored bytes and the server's CPU time per operation
+//	exposure_test.go    the customer data that each permission of the dashboard reveals
 package story
