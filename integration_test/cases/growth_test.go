@@ -27,14 +27,18 @@ const (
 )
 
 type (
-	bulk     struct{ Text string }
-	bulkJob  bulk
-	rejected bulk
+	bulk         struct{ Text string }
+	bulkJob      bulk
+	sleepingBulk bulk
+	tenantBulk   bulk
+	rejected     bulk
 )
 
-func (bulk) Kind() string     { return "bulk" }
-func (bulkJob) Kind() string  { return "bulk.job" }
-func (rejected) Kind() string { return "bulk.rejected" }
+func (bulk) Kind() string         { return "bulk" }
+func (bulkJob) Kind() string      { return "bulk.job" }
+func (sleepingBulk) Kind() string { return "bulk.sleeping" }
+func (tenantBulk) Kind() string   { return "bulk.tenant" }
+func (rejected) Kind() string     { return "bulk.rejected" }
 
 func newBulk() bulk { return bulk{strings.Repeat("x", bulkBytes)} }
 
@@ -72,6 +76,9 @@ func (s *crampedServer) join(link *testbed.Link, cfg cluster.Config) *cluster.No
 	cluster.Handle(n, accept[bulk])
 	cluster.Handle(n, func(context.Context, *cluster.Msg[rejected]) error { return cluster.Permanent(errors.New("no")) })
 	jobs.Handle(n, func(_ context.Context, m *cluster.Msg[bulkJob]) (string, error) { return newBulk().Text, nil })
+	jobs.Handle(n, func(ctx context.Context, _ *cluster.Msg[sleepingBulk]) (string, error) {
+		return "", jobs.Sleep(ctx, "nap", 24*time.Hour)
+	})
 	check(s.t, n.Join(s.t.Context()))
 	check(s.t, n.PauseKind(s.t.Context(), bulk{}.Kind()))
 	return n
@@ -145,6 +152,57 @@ func TestStreamsGrowAsTheyFill(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A stream that is created on first use already exists for later nodes, which therefore never provision it.
+func TestStreamsGrowForLaterNodes(t *testing.T) {
+	start := func(ctx context.Context, n *cluster.Node, i int, m cluster.Message) error {
+		return jobs.Start(ctx, n, fmt.Sprint("job-", i), cluster.Any(), m)
+	}
+	writers := map[string]func(context.Context, *cluster.Node, int) error{
+		"jobs": func(ctx context.Context, n *cluster.Node, i int) error {
+			return errors.Join(start(ctx, n, i, bulkJob{}), errorOf(jobs.Result[string](ctx, n, fmt.Sprint("job-", i))))
+		},
+		"waits": func(ctx context.Context, n *cluster.Node, i int) error {
+			return start(ctx, n, i, sleepingBulk(newBulk()))
+		},
+		"lanes": func(ctx context.Context, n *cluster.Node, _ int) error {
+			return n.Send(ctx, cluster.Lane("tenant"), tenantBulk(newBulk()))
+		},
+	}
+
+	for stream, write := range writers {
+		t.Run(stream, func(t *testing.T) {
+			inCrampedServer(t, func(t *testing.T, s *crampedServer) {
+				first := s.join(s.NewLink("first"), cluster.Config{})
+				s.createLanes()
+				check(t, write(t.Context(), first, 0))
+				time.Sleep(time.Second) // The job begins to sleep.
+				check(t, first.Leave(t.Context()))
+
+				const count = bulkCount / 2
+				later := s.join(s.NewLink("later"), cluster.Config{})
+				for i := 1; i < count; i++ {
+					check(t, write(t.Context(), later, i))
+				}
+				time.Sleep(time.Minute)
+
+				if got := s.describe(later, stream); got.Bytes < count*bulkBytes {
+					t.Errorf("the stream holds %d of %d bytes, want all %d", got.Bytes, got.Limits.MaxBytes, count*bulkBytes)
+				}
+			})
+		})
+	}
+}
+
+// createLanes lets a worker with lanes join and leave, so that its messages stay stored.
+func (s *crampedServer) createLanes() {
+	n, err := cluster.New(natstest.Dial(s.t, "", nats.InProcessServer(s.NewLink("lanes"))), cluster.Config{Cluster: "shop"})
+	check(s.t, err)
+
+	cluster.Handle(n, accept[tenantBulk], cluster.PerLane(nil))
+	check(s.t, n.Join(s.t.Context()))
+	check(s.t, n.Leave(s.t.Context()))
 }
 
 func TestOneBatchCanExceedTheFirstSize(t *testing.T) {

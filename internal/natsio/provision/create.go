@@ -94,7 +94,7 @@ func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig
 		}
 
 		a.existing[c.Name] = c
-		a.watchGrowth(s.CachedInfo())
+		watchGrowth(a.nc, s.CachedInfo(), 0)
 		a.warnIfWindowIsShort(s.CachedInfo().Config)
 		return natsio.CheckVersion(s.CachedInfo().Config.Metadata[versionKey])
 	})
@@ -157,7 +157,7 @@ func (a *provisioner) shrinkCreated(ctx context.Context, p plan) error {
 			return err
 		}
 		a.existing[c.name] = info.Config
-		a.watchGrowth(info)
+		watchGrowth(a.nc, info, 0)
 	}
 
 	if hasShrunk && !read.IsSingleServer(a.nc) { // Otherwise the leader would refuse ever smaller sizes.

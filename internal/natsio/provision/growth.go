@@ -38,10 +38,11 @@ const (
 	storedOverhead = 100
 )
 
-// growingStreams holds a *growingStream for each stream that the nodes of a connection may enlarge, by name.
+// growingStreams holds the streams that the nodes of a connection may enlarge.
 type growingStreams struct {
-	sync.Map
-	isUsed atomic.Bool
+	clusters sync.Map // a *slog.Logger for each wire.Cluster that the connection may provision
+	streams  sync.Map // a *growingStream by name
+	isUsed   atomic.Bool
 }
 
 // growingStream is one connection's view of a stream that may grow.
@@ -61,17 +62,38 @@ type growingStream struct {
 	retryAt time.Time
 }
 
-// watchGrowth lets the writes of the connection enlarge a stream, if its size is automatic.
-func (a *provisioner) watchGrowth(info *jetstream.StreamInfo) {
-	if a.NoProvision || !MayGrow(info.Config) {
-		return
-	}
+// allowGrowth lets the writes of a connection enlarge the streams of a cluster. That includes those that the connection
+// never provisions, because another node has created them on first use.
+func allowGrowth(nc *nats.Conn, cluster wire.Cluster, log *slog.Logger) {
+	natsio.StateOf[growingStreams](nc).clusters.LoadOrStore(cluster, log)
+}
 
-	all := natsio.StateOf[growingStreams](a.nc)
+// watchGrowth takes a reading of a stream. It returns nil unless the connection may enlarge that stream.
+func watchGrowth(nc *nats.Conn, info *jetstream.StreamInfo, incoming int64) (*growingStream, pressure) {
 	name := info.Config.Name
-	s, _ := all.LoadOrStore(name, &growingStream{cluster: a.Cluster, name: name, log: a.Log})
-	s.(*growingStream).observe(a.nc, info, 0)
-	all.isUsed.Store(true)
+	s := findGrowingStream(nc, func() string { return name })
+	if s == nil && MayGrow(info.Config) {
+		s = natsio.StateOf[growingStreams](nc).add(name)
+	}
+	if s == nil {
+		return nil, pressure{}
+	}
+	return s, s.observe(nc, info, incoming)
+}
+
+// add returns nil unless a stream belongs to one of the allowed clusters.
+func (all *growingStreams) add(name string) *growingStream {
+	for key, log := range all.clusters.Range {
+		cluster := key.(wire.Cluster)
+		if _, isOurs := cluster.LookupStream(name); !isOurs {
+			continue
+		}
+
+		s, _ := all.streams.LoadOrStore(name, &growingStream{cluster: cluster, name: name, log: log.(*slog.Logger)})
+		all.isUsed.Store(true)
+		return s.(*growingStream)
+	}
+	return nil
 }
 
 func findGrowingStream(nc *nats.Conn, name func() string) *growingStream {
@@ -80,7 +102,7 @@ func findGrowingStream(nc *nats.Conn, name func() string) *growingStream {
 		return nil
 	}
 
-	s, _ := all.Load(name())
+	s, _ := all.streams.Load(name())
 	found, _ := s.(*growingStream)
 	return found
 }
@@ -141,8 +163,8 @@ func estimateSize(ms []*nats.Msg) int64 {
 // stream, and enlarges it if incoming bytes would nearly fill it. It returns the latest reading, and fails only if ctx
 // is done.
 func MakeSpace(ctx context.Context, nc *nats.Conn, info *jetstream.StreamInfo, incoming int64) (*jetstream.StreamInfo, error) {
-	s := findGrowingStream(nc, func() string { return info.Config.Name })
-	if s == nil || !s.observe(nc, info, incoming).isDue {
+	s, p := watchGrowth(nc, info, incoming)
+	if !p.isDue {
 		return info, nil
 	}
 
@@ -170,7 +192,7 @@ type pressure struct {
 // observe takes a reading of the stream.
 func (s *growingStream) observe(nc *nats.Conn, info *jetstream.StreamInfo, incoming int64) pressure {
 	if !MayGrow(info.Config) {
-		natsio.StateOf[growingStreams](nc).CompareAndDelete(s.name, s)
+		natsio.StateOf[growingStreams](nc).streams.CompareAndDelete(s.name, s)
 		return pressure{}
 	}
 
