@@ -17,6 +17,8 @@ const (
 	maxBackoff = 500 * time.Millisecond
 	// priorityAge is the age from which a call backs off less than younger ones.
 	priorityAge = 500 * time.Millisecond
+	// reservedAttempts is how many more attempts must fit into the time that a call has left.
+	reservedAttempts = 4
 )
 
 var errConflict = errors.New("too many concurrent changes of this key")
@@ -27,6 +29,7 @@ func (b *bucket) retryConflicts(ctx context.Context, subjects []string, attempt 
 	called := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+	deadline, _ := ctx.Deadline()
 
 	for _, subject := range subjects {
 		leave, err := b.awaitTurn(ctx, subject)
@@ -43,7 +46,7 @@ func (b *bucket) retryConflicts(ctx context.Context, subjects []string, attempt 
 			return err
 		}
 
-		limit := limitBackoff(conflicts, time.Since(start), time.Since(called))
+		limit := limitBackoff(conflicts, time.Since(start), time.Since(called), time.Until(deadline))
 		if !natsio.Sleep(ctx, rand.N(limit)) {
 			return err
 		}
@@ -54,7 +57,7 @@ func (b *bucket) retryConflicts(ctx context.Context, subjects []string, attempt 
 //
 // Attempts collide if they overlap, so the backoff is a multiple of their duration, which also grows with the number of
 // rivals. If it kept doubling, the calls that have waited longest would try least often, and starve.
-func limitBackoff(conflicts int, attempt, age time.Duration) time.Duration {
+func limitBackoff(conflicts int, attempt, age, remaining time.Duration) time.Duration {
 	var factor time.Duration
 	switch {
 	case conflicts == 1: // Most conflicts are accidents.
@@ -64,7 +67,9 @@ func limitBackoff(conflicts int, attempt, age time.Duration) time.Duration {
 	default:
 		factor = 4
 	}
-	return min(max(factor*attempt, time.Millisecond), maxBackoff)
+
+	limit := min(factor*attempt, remaining/reservedAttempts, maxBackoff)
+	return max(limit, time.Millisecond)
 }
 
 // awaitTurn queues the callers in one process per subject, because they would otherwise keep invalidating each other's
