@@ -31,6 +31,7 @@ type outbox struct {
 	store string
 	relay *relay
 
+	isUsed        atomic.Bool // The store has had a row.
 	committed     signal      // This node may have stored a row.
 	owesLastRound atomic.Bool // It has not relayed since.
 }
@@ -80,6 +81,7 @@ func (o *outbox) run(ctx context.Context) {
 	if !o.awaitFirstUse(ctx) {
 		return
 	}
+	o.isUsed.Store(true)
 
 	var monitoring sync.WaitGroup
 	defer monitoring.Wait()

@@ -115,10 +115,11 @@ func (w *watcher) findRemovals(ctx context.Context, state jetstream.StreamState)
 	return nil
 }
 
-// countStored returns how many subjects of the scope have a message. For a prefix, that takes a request, so it returns the
-// size of the index unless there is a reason to doubt it.
+// countStored returns how many subjects of the scope have a message. For a prefix, or beside the rows of an outbox, that
+// takes a request, so it returns the size of the index unless there is a reason to doubt it.
 func (w *watcher) countStored(ctx context.Context, state jetstream.StreamState) (int, error) {
-	if w.scope.filter() == allKeys {
+	mayHideRemovals := w.shared.outbox.isUsed.Load() && int(state.Msgs) >= len(w.entries)
+	if w.scope.filter() == allKeys && !mayHideRemovals {
 		return int(state.Msgs), nil
 	}
 
@@ -135,7 +136,7 @@ func (w *watcher) countStored(ctx context.Context, state jetstream.StreamState) 
 		return len(w.entries), nil
 	}
 
-	stored, err := w.countSubjects(ctx, w.scope.filter())
+	stored, err := w.countScope(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -144,6 +145,19 @@ func (w *watcher) countStored(ctx context.Context, state jetstream.StreamState) 
 	w.polls.countedSeq = state.LastSeq
 	w.polls.countedMessages = state.Msgs
 	return stored, nil
+}
+
+// countScope asks the leader how many subjects of the scope have a message.
+func (w *watcher) countScope(ctx context.Context) (int, error) {
+	if filter := w.scope.filter(); filter != allKeys {
+		return w.countSubjects(ctx, filter)
+	}
+
+	stored, err := w.countKeys(ctx)
+	if err == nil && stored < len(w.entries) { // A count is too low if a row was committed during it.
+		return w.countKeys(ctx)
+	}
+	return stored, err
 }
 
 func isClosed(c <-chan struct{}) bool {

@@ -320,6 +320,33 @@ func TestUnsentMessagesAreNoValues(t *testing.T) {
 	})
 }
 
+func TestUnsentMessagesHideNoPurgeFromAWatcher(t *testing.T) {
+	runWithWorker(t, func(t *testing.T, _ *clustertest.Cluster, worker *cluster.Node) {
+		s := openShop(t, worker)
+		defer s.refuseKeyed()()
+		s.mustAdd("kept", s.send(cluster.Key("k"), "first"), s.send(cluster.Key("k"), "second"))
+		s.mustAdd("purged")
+
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		time.AfterFunc(5*time.Second, func() {
+			bucket := wire.Cluster(worker.Cluster()).StateBucket("shop")
+			stream := must(must(jetstream.New(worker.Conn())).Stream(ctx, bucket.Stream()))
+			must(0, stream.Purge(ctx, jetstream.WithPurgeSubject(bucket.KeySubject("purged"))))
+		})
+
+		var deleted []string
+		for change, err := range s.Watch(ctx) {
+			if err == nil && change.Deleted {
+				deleted = append(deleted, change.Key)
+			}
+		}
+		if want := []string{"purged"}; !slices.Equal(deleted, want) || s.countRows() != 2 {
+			t.Errorf("the watcher reports %q as deleted beside %d rows, want %q beside 2", deleted, s.countRows(), want)
+		}
+	})
+}
+
 func TestCompactionKeepsUnsentMessages(t *testing.T) {
 	runWithWorker(t, func(t *testing.T, c *clustertest.Cluster, worker *cluster.Node) {
 		s := openShop(t, worker)
