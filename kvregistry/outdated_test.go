@@ -122,7 +122,7 @@ func TestObserverDoesNotProbeAnOutdatedMember(t *testing.T) {
 		if err := a.Close(); err != nil {
 			s.t.Fatal(err)
 		}
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // Probes that the member has sent arrive.
 		probes.Store(0)
 
 		observer, err := New(a.nc, Config{Cluster: "test", Node: "observer"})
@@ -134,7 +134,7 @@ func TestObserverDoesNotProbeAnOutdatedMember(t *testing.T) {
 			s.t.Fatal(err)
 		}
 
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // The observer has time to send a probe.
 		if n := probes.Load(); n > 0 {
 			s.t.Errorf("the observer has sent %d probes", n)
 		}

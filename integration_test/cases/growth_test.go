@@ -185,7 +185,7 @@ func TestStreamsGrowForLaterNodes(t *testing.T) {
 				for i := 1; i < count; i++ {
 					check(t, write(t.Context(), later, i))
 				}
-				time.Sleep(time.Minute)
+				time.Sleep(time.Minute) // Dead letters take a moment.
 
 				if got := s.describe(later, stream); got.Bytes < count*bulkBytes {
 					t.Errorf("the stream holds %d of %d bytes, want all %d", got.Bytes, got.Limits.MaxBytes, count*bulkBytes)
