@@ -67,6 +67,7 @@ func TestNodeThatWasMarkedAsDeadJoinsAgain(t *testing.T) {
 		}
 		close(events)
 	}()
+	<-events // The watch has begun.
 	if err := n.Send(t.Context(), cluster.To("n"), greeting{"before"}); err != nil {
 		t.Fatal(err)
 	}
