@@ -39,8 +39,10 @@ func (d blockDir) checkBatches(c *Copy, scan blockScan) {
 	batches := d.readStagedBatches()
 	c.hasStagedBatch = len(batches) > 0
 
+	// The tail is not the end of the stream if compaction has dropped a later record, which may have been the commit.
+	endsInBatch := scan.tail.id != "" && scan.tail.lastSeq == scan.lastSeq && !scan.tail.hasCommit && !c.lacksLastSeq
+
 	// Any part of a batch of jobs may be stored, and nats-server deletes the rest if a full disk keeps it from copying that.
-	endsInBatch := scan.tail.id != "" && scan.tail.lastSeq == scan.lastSeq && !scan.tail.hasCommit
 	isStaged := slices.ContainsFunc(batches, func(b stagedBatch) bool { return b.id == scan.tail.id })
 	if endsInBatch && !isStaged && wire.IsStateStream(c.Name) {
 		d.reportBrokenBatch(c, d.dir+"/"+batchesName, "lacks the rest of a batch that a crash has interrupted", scan.lastSeq)

@@ -299,6 +299,22 @@ func TestPartOfABatchOfJobsNeedsNoRepair(t *testing.T) {
 	}
 }
 
+// The last message of a transaction can expire before the others, and compaction then drops the record that has the commit.
+func TestBatchWhoseCommitWasCompactedNeedsNoRepair(t *testing.T) {
+	natstest.Scenario(t)
+	b := newCutBucket(t, "")
+	b.files.appendMessages(4, newBatch("x", "new=0 expired=0+ commit")[0])
+
+	created := must(b.files.readConfig()).Created
+	mark := Mark{Created: created, LastSeq: 5, End: b.store().FindEnd(b.config.Name)}
+	must(0, b.store().WriteMarks(map[string]Mark{b.config.Name: mark}))
+	must(0, b.files.advanceTo(3)) // This begins a block of tombstones.
+
+	if _, _, stream := b.check(); len(stream.Damage)+len(stream.redo.messages) > 0 {
+		t.Errorf("got the damage %v and %d writes, want none", stream.Damage, len(stream.redo.messages))
+	}
+}
+
 func TestInterruptedCompletionIsRepeated(t *testing.T) {
 	natstest.Scenario(t)
 	for name, interrupt := range map[string]func(cutBucket){
