@@ -3,7 +3,7 @@ module github.com/catga/catga-go/redis
 go 1.26.0
 
 require (
-	github.com/catga/catga-go v0.0.0-20270105064741-aff1a887e0df
+	github.com/catga/catga-go v0.0.0-20270105081626-f10b3d9bbcc0
 	github.com/nats-io/nats.go v1.56.0
 	github.com/redis/go-redis/v9 v9.24.1
 	go.uber.org/goleak v1.3.0
