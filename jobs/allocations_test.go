@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"runtime/debug"
+	"slices"
 	"sync/atomic"
 	"testing"
 
@@ -61,10 +63,18 @@ func TestAllocationsPerJob(t *testing.T) {
 		})
 	}
 
-	// The limits leave about 8 for the race detector, which defeats pools, and a few for noise.
+	// The limits leave about a dozen for noise.
 	for name, limit := range map[string]uint64{"Start": 112, "StartBatch": 83, "a run in a backlog": 126} {
+		if usesRaceDetector() { // It defeats pools at random.
+			limit += limit / 4
+		}
 		if least[name] > limit {
 			t.Errorf("%s makes %d allocations per job, want at most %d", name, least[name], limit)
 		}
 	}
+}
+
+func usesRaceDetector() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
