@@ -2,6 +2,7 @@ package queue
 
 import (
 	"strconv"
+	"strings"
 	"testing"
 )
 
@@ -23,11 +24,11 @@ func TestAckLogKeepsRecentAcks(t *testing.T) {
 		}
 		log.forgetOld(tt.now)
 
-		got := ""
+		var subjects []string
 		for _, sent := range log.recent {
-			got += sent.subject
+			subjects = append(subjects, sent.subject)
 		}
-		if got != tt.want {
+		if got := strings.Join(subjects, ""); got != tt.want {
 			t.Errorf("%s: it keeps %q, want %q", name, got, tt.want)
 		}
 	}
