@@ -73,7 +73,7 @@ func (c Change) Apply(ctx context.Context, js jetstream.JetStream, have *jetstre
 func replaceConfig(ctx context.Context, js jetstream.JetStream, old, want jetstream.StreamConfig) (*jetstream.StreamInfo, error) {
 	var reply updateReply
 	var changed *jetstream.StreamInfo
-	err := natsio.Retry(ctx, js.Conn(), func(ctx context.Context) error {
+	err := retrySlowRequest(ctx, js, func(ctx context.Context) error {
 		now, err := read.CurrentInfo(ctx, js, old.Name)
 		if err != nil {
 			return err
@@ -111,7 +111,7 @@ func replaceConfig(ctx context.Context, js jetstream.JetStream, old, want jetstr
 
 // restoreConfig undoes an update that only some replicas have applied, even if the caller has given up.
 func restoreConfig(ctx context.Context, js jetstream.JetStream, old jetstream.StreamConfig) error {
-	return natsio.Retry(context.WithoutCancel(ctx), js.Conn(), func(ctx context.Context) error {
+	return retrySlowRequest(context.WithoutCancel(ctx), js, func(ctx context.Context) error {
 		now, err := read.CurrentInfo(ctx, js, old.Name)
 		if err != nil {
 			return err
@@ -123,6 +123,12 @@ func restoreConfig(ctx context.Context, js jetstream.JetStream, old jetstream.St
 		_, err = requestUpdate(ctx, js, old)
 		return err
 	})
+}
+
+// retrySlowRequest repeats a request that creates or changes a stream. Busy servers can need longer than
+// [natsio.RequestTimeout] for each of those, so the timeout grows.
+func retrySlowRequest(ctx context.Context, js jetstream.JetStream, request func(context.Context) error) error {
+	return natsio.Retry(ctx, js.Conn(), request, natsio.LargeReply())
 }
 
 // updateReply is the reply to an update. nats.go drops its type.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -59,15 +60,8 @@ func TestRefusedGrowthIsUndone(t *testing.T) {
 		"after it has been used": {server.JSApiStreamCreateResponseType, 200, []int64{1000, 220}},
 	} {
 		natstest.Bubble(t, func(t *testing.T) {
-			s, err := server.NewServer(&server.Options{DontListen: true, NoLog: true, NoSigs: true, NoSystemAccount: true})
-			if err != nil {
-				t.Fatal(err)
-			}
-			s.Start()
-			t.Cleanup(s.Shutdown)
-			nc := natstest.Dial(t, "", nats.InProcessServer(s))
 			var sizes []int64
-			_, err = nc.Subscribe("$JS.API.STREAM.*.S", func(m *nats.Msg) {
+			js := playJetStream(t, func(m *nats.Msg) {
 				var update jetstream.StreamConfig
 				if json.Unmarshal(m.Data, &update) == nil {
 					sizes = append(sizes, update.MaxBytes)
@@ -78,15 +72,53 @@ func TestRefusedGrowthIsUndone(t *testing.T) {
 				}
 				_ = m.Respond(reply)
 			})
-			js, jsErr := jetstream.New(nc)
-			if err := errors.Join(err, jsErr); err != nil {
-				t.Fatal(err)
-			}
 			old := jetstream.StreamConfig{Name: "S", MaxBytes: 100}
-			_, err = replaceConfig(t.Context(), js, old, jetstream.StreamConfig{Name: "S", MaxBytes: 1000})
+			_, err := replaceConfig(t.Context(), js, old, jetstream.StreamConfig{Name: "S", MaxBytes: 1000})
 			if !cannotReserve(err) || !slices.Equal(sizes, c.want) {
 				t.Errorf("%s: got the updates %v and %v, want %v and the refusal", name, sizes, err, c.want)
 			}
 		})
 	}
+}
+
+func TestChangeWaitsForSlowServers(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		js := playJetStream(t, func(m *nats.Msg) {
+			delay := 2*natsio.RequestTimeout + time.Second
+			if m.Subject == "$JS.API.STREAM.INFO.S" {
+				delay = 0
+			}
+			time.AfterFunc(delay, func() { _ = m.Respond([]byte(`{"config":{"name":"S"},"success":true}`)) })
+		})
+		stream := jetstream.StreamConfig{Name: "S"}
+
+		if err := retryProbe(t.Context(), js, stream); err != nil {
+			t.Errorf("retryProbe() = %v, want nil", err)
+		}
+		if _, err := replaceConfig(t.Context(), js, stream, stream); err != nil {
+			t.Errorf("replaceConfig() = %v, want nil", err)
+		}
+	})
+}
+
+// playJetStream connects to a server on which answer handles the requests about the stream S.
+func playJetStream(t *testing.T, answer nats.MsgHandler) jetstream.JetStream {
+	t.Helper()
+	s, err := server.NewServer(&server.Options{DontListen: true, NoLog: true, NoSigs: true, NoSystemAccount: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Start()
+	t.Cleanup(s.Shutdown)
+
+	nc := natstest.Dial(t, "", nats.InProcessServer(s))
+	if _, err := nc.Subscribe("$JS.API.STREAM.*.S", answer); err != nil {
+		t.Fatal(err)
+	}
+
+	js, err := jetstream.New(nc)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return js
 }

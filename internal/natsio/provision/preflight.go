@@ -99,7 +99,7 @@ func (c Change) requireSingleStorage(ctx context.Context, js jetstream.JetStream
 // retryProbe is placeProbe with retries. A lack of storage looks like an outage, but is final.
 func retryProbe(ctx context.Context, js jetstream.JetStream, probe jetstream.StreamConfig) error {
 	var refusal error
-	err := natsio.Retry(ctx, js.Conn(), func(ctx context.Context) error {
+	err := retrySlowRequest(ctx, js, func(ctx context.Context) error {
 		err := placeProbe(ctx, js, probe)
 		if cannotReserve(err) {
 			refusal = err
@@ -111,7 +111,7 @@ func retryProbe(ctx context.Context, js jetstream.JetStream, probe jetstream.Str
 }
 
 func isReplicated(info *jetstream.StreamInfo) bool {
-	return info.Cluster != nil && len(info.Cluster.Replicas) > 0
+	return info.Config.Replicas > 1 && info.Cluster != nil && len(info.Cluster.Replicas) > 0
 }
 
 // describeProbe returns a stream of the given size that needs all the servers that can hold a replica of beside.
