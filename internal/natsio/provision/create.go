@@ -170,7 +170,7 @@ func (a *provisioner) shrinkCreated(ctx context.Context, p plan) error {
 func (a *provisioner) warnIfSmall(c jetstream.StreamConfig, p plan) {
 	fixed := p.findClaim(c.Name)
 	fixed.canGrow = false
-	share := startSize(fixed, len(p.claims), p.supply.free, p.supply.defaultSize)
+	share := startSize(fixed, len(p.claims), p.supply.free, p.supply.kept())
 
 	if max(c.MaxBytes, share) < min(fixed.want, smallBytes) {
 		a.Log.Warn("NATS has little free storage, so a new stream is small and will fill up soon: "+

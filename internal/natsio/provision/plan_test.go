@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -55,7 +56,10 @@ func defaultSizeOf(name string) int64 {
 	return defaultBytes
 }
 
-type modelServer struct{ free int64 }
+type modelServer struct {
+	free     int64
+	reported int64 // If it is not 0, clusters see this outdated amount instead of free.
+}
 
 // modelCluster creates its streams in a modelServer.
 type modelCluster struct {
@@ -70,12 +74,14 @@ func (s *modelServer) newCluster(t *testing.T) *modelCluster {
 	return &modelCluster{t: t, server: s, streams: map[string]jetstream.StreamConfig{}}
 }
 
-func newModel(t *testing.T, limit int64) *modelCluster { return (&modelServer{limit}).newCluster(t) }
+func newModel(t *testing.T, limit int64) *modelCluster {
+	return (&modelServer{free: limit}).newCluster(t)
+}
 
 func (c *modelCluster) create(calls ...call) *modelCluster {
 	c.t.Helper()
 	for _, names := range calls {
-		s := supply{free: c.server.free, defaultSize: defaultBytes}
+		s := supply{free: cmp.Or(c.server.reported, c.server.free), isLate: c.server.reported > 0, defaultSize: defaultBytes}
 		for name, size := range c.chosen {
 			if _, exists := c.streams[name]; exists {
 				s.chosenEarlier += size
@@ -140,6 +146,13 @@ func forEachLimitAndOrder(t *testing.T, test func(t *testing.T, limit int64, ord
 				test(t, limit, order)
 			}
 		})
+	}
+}
+
+func TestStreamsThatFollowOneReportFit(t *testing.T) {
+	for _, limit := range listLimits() {
+		server := &modelServer{free: limit, reported: limit}
+		server.newCluster(t).create(slices.Concat(joinCalls, featureCalls, storeCalls)...) // It fails the test if they do not fit.
 	}
 }
 
@@ -232,7 +245,7 @@ func TestThreeClustersFit(t *testing.T) {
 	for _, limit := range []int64{2 << 30, 10 << 30} {
 		for _, order := range listOrders() {
 			for _, isFixed := range []bool{false, true} {
-				server := &modelServer{limit}
+				server := &modelServer{free: limit}
 				for range 3 {
 					c := server.newCluster(t)
 					c.isFixed = isFixed

@@ -43,7 +43,8 @@ func (a *provisioner) planStreams(ctx context.Context, missing []jetstream.Strea
 	}
 
 	defaultSize := min(fitServers(defaultBytes, wire.NamedStream{}, a.capacity), p.perStream)
-	ample := ampleStorage(a.listClaims(ctx, missing, p.quota, false), defaultSize, allChosen)
+	mostKept := supply{defaultSize: defaultSize, isLate: a.Replicas > 1}.kept()
+	ample := ampleStorage(a.listClaims(ctx, missing, p.quota, false), mostKept, allChosen)
 	measured, err := a.measureServers(ctx, missing, p.quota, ample)
 	if err != nil {
 		return p, err
@@ -53,6 +54,7 @@ func (a *provisioner) planStreams(ctx context.Context, missing []jetstream.Strea
 	switch {
 	case measured.isScarce:
 		p.supply.free = measured.free
+		p.supply.isLate = a.Replicas > 1
 	case !measured.isAmple:
 		guess, err := a.recallGuess(ctx, missing)
 		if err != nil {
