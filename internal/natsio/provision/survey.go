@@ -36,7 +36,13 @@ func (a *provisioner) planStreams(ctx context.Context, missing []jetstream.Strea
 		return p, err
 	}
 
+	// These are read before the storage is measured. A stream that appears in between would otherwise count as existing,
+	// although its storage counts as free.
 	chosen := a.listChosenSizes(missing)
+	if err := a.readConfigs(ctx, readableStreams(ctx, a.nc, slices.Sorted(maps.Keys(chosen)))); err != nil {
+		return p, err
+	}
+
 	var allChosen int64
 	for _, size := range chosen {
 		allChosen += size
@@ -70,9 +76,7 @@ func (a *provisioner) planStreams(ctx context.Context, missing []jetstream.Strea
 	}
 
 	if p.supply.free < ample {
-		if err := a.countChosenSizes(ctx, &p.supply, chosen); err != nil {
-			return p, err
-		}
+		a.countChosenSizes(&p.supply, chosen)
 	}
 
 	canProbe := (measured.isScarce || measured.isAmple) && !p.limitsStreams
@@ -95,11 +99,7 @@ func (a *provisioner) recallGuess(ctx context.Context, missing []jetstream.Strea
 }
 
 // countChosenSizes adds to s the sizes that the user has chosen for other streams.
-func (a *provisioner) countChosenSizes(ctx context.Context, s *supply, chosen map[string]int64) error {
-	if err := a.readConfigs(ctx, readableStreams(ctx, a.nc, slices.Sorted(maps.Keys(chosen)))); err != nil {
-		return err
-	}
-
+func (a *provisioner) countChosenSizes(s *supply, chosen map[string]int64) {
 	for name, size := range chosen {
 		if have, exists := a.existing[name]; exists {
 			s.chosenEarlier += max(have.MaxBytes, 0)
@@ -107,7 +107,6 @@ func (a *provisioner) countChosenSizes(ctx context.Context, s *supply, chosen ma
 			s.chosenLater += size
 		}
 	}
-	return nil
 }
 
 // readQuota returns what the account allows. It knows no limit if the user may not read them.
