@@ -205,7 +205,7 @@ func leaveAtStep(s *stage, step int, hasPeer bool, trouble func() func()) {
 	_, err := d.leave(step, 25*time.Second, trouble)
 	hasNothingToWaitFor := step > stepConfirm && errors.Is(err, nats.ErrDisconnected)
 	if !hasNothingToWaitFor && (err != nil || d.steps != leaveSteps) {
-		s.t.Errorf("Leave() = %v after %d steps, want nil after %d", err, d.steps, leaveSteps)
+		s.t.Errorf("Leave() = %v after %d steps, want nil after %d; the log of the leaver:\n%s", err, d.steps, leaveSteps, &d.log)
 	}
 	d.expectNoRepeats()
 }

@@ -151,6 +151,9 @@ func (m Message) IsAbsent() bool {
 // errBehind means that the leader has not yet applied a message that another replica has.
 var errBehind = errors.New("the leader of the stream is behind")
 
+// ErrBeyondEnd means that a stream without replicas ends before a sequence. If it has ever had that message, NATS has lost it.
+var ErrBeyondEnd = fmt.Errorf("%w, and has no replicas", errBehind)
+
 // Find returns the message with a sequence that is known to have been stored. It returns false if the message has been
 // removed.
 func Find(ctx context.Context, nc *nats.Conn, stream string, seq uint64) (m Message, ok bool, err error) {
@@ -173,10 +176,15 @@ func FindAtLeader(ctx context.Context, nc *nats.Conn, stream string, seq uint64)
 	if err != nil {
 		return Message{}, false, err
 	}
-	if info.State.LastSeq < seq {
-		return Message{}, false, fmt.Errorf("read message %d of %s: %w", seq, stream, errBehind)
+	if info.State.LastSeq >= seq {
+		return r.getConfirmed(ctx, Query{Seq: seq})
 	}
-	return r.getConfirmed(ctx, Query{Seq: seq})
+
+	cause := errBehind
+	if info.Cluster == nil || len(info.Cluster.Replicas) == 0 {
+		cause = ErrBeyondEnd
+	}
+	return Message{}, false, fmt.Errorf("read message %d of %s: %w", seq, stream, cause)
 }
 
 // DecodeDirect decodes a direct get reply or a republished message. The sequence is 0 for a status message or malformed

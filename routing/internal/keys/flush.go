@@ -12,6 +12,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/write"
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
@@ -118,6 +119,7 @@ func (k *Keys) ensureCheckpointed(ctx context.Context, partition int, results ma
 func (k *Keys) dropRemoved(ctx context.Context, results map[uint64]finishedRun) error {
 	for _, seq := range slices.Sorted(maps.Keys(results)) {
 		m, ok, err := read.Find(ctx, k.nc, k.stream, seq)
+		err = outcome.Ignore(err, read.ErrBeyondEnd)
 		isStored := ok && m.Time.UnixNano() == results[seq].stored // A restored stream reuses sequences.
 		if err != nil || isStored {
 			return err
