@@ -161,7 +161,13 @@ func catga(ctx context.Context, answer string, args ...string) result {
 // run runs a command about the shop.
 func (s *shop) run(t *testing.T, args ...string) result {
 	t.Helper()
-	return catga(t.Context(), "", append(args, "--server", s.url)...)
+	args = append(args, "--server", s.url)
+
+	// A busy machine can need more than the default to connect. These two commands also use the flag for their own waits.
+	if args[0] != "call" && args[0] != "presence" {
+		args = append([]string{"--timeout=30s"}, args...)
+	}
+	return catga(t.Context(), "", args...)
 }
 
 func matches(pattern, text string) bool { return regexp.MustCompile(pattern).MatchString(text) }
