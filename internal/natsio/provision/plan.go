@@ -34,7 +34,7 @@ type claim struct {
 type supply struct {
 	free        int64
 	isAccount   bool  // The limit of the account is lower than that of the servers.
-	isLate      bool  // A cluster of servers has reported free, which can omit the streams of the last usageReportDelay.
+	isLate      bool  // On a cluster of servers, free may omit the reservations of the last usageReportDelay.
 	defaultSize int64 // of an ordinary stream
 
 	// These are the sums of the sizes from Config.Streams for other streams that exist, and for those that do not yet.
