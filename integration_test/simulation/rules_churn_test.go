@@ -77,8 +77,8 @@ func (k *checker) checkNoticesOfPods() {
 	}
 }
 
-// checkNoticesOfMembers applies to the program itself, with all its faults. Only the first Join of a member causes a call,
-// which is repeated if a fault keeps the member from recording it.
+// checkNoticesOfMembers applies to the program itself, with all its faults. Only the first Join of a member and a long absence
+// cause a call, which is repeated if a fault keeps the member from recording it.
 func (k *checker) checkNoticesOfMembers() {
 	if k.Does(program.Retire, program.Outage, program.Grow, program.ReplaceServer) { // These can cost a member its consumer.
 		return
@@ -87,7 +87,7 @@ func (k *checker) checkNoticesOfMembers() {
 	recorded := map[string]duration{}
 	for _, n := range k.missedNotices {
 		id := n.process.id
-		if at, ok := recorded[id]; ok && at < n.at {
+		if at, ok := recorded[id]; ok && at < n.at && !k.hasLongAbsence(at, n.at) {
 			k.fail("%s is told of missed broadcasts at %v, although its consumer has survived since %v", id, n.at, at)
 		}
 
@@ -97,6 +97,14 @@ func (k *checker) checkNoticesOfMembers() {
 			k.countCase()
 		}
 	}
+}
+
+// hasLongAbsence reports whether the members were stopped, between two times, for about as long as broadcasts are kept. The
+// world does that at the end of a program, to reach a message that is due on the next day.
+func (k *checker) hasLongAbsence(from, to duration) bool {
+	return slices.ContainsFunc(k.faults, func(f fault) bool {
+		return f.verb == program.Outage && from <= f.to && f.to <= to && f.to-f.from >= 21*hour
+	})
 }
 
 func (k *checker) checkBulletinsArrive() {
