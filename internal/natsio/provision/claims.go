@@ -46,7 +46,7 @@ func (a *provisioner) listChosenSizes(missing []jetstream.StreamConfig) map[stri
 	return sizes
 }
 
-// listClaims returns the input of planSizes. mayGrow says whether the servers can be asked for more storage later.
+// listClaims returns the input of planSizes. mayGrow says whether the streams can count on being enlarged later.
 func (a *provisioner) listClaims(ctx context.Context, missing []jetstream.StreamConfig, q quota, mayGrow bool) (claims []claim) {
 	for _, c := range missing {
 		_, isOurs := a.Cluster.LookupStream(c.Name)

@@ -62,11 +62,10 @@ func (a *provisioner) planStreams(ctx context.Context, missing []jetstream.Strea
 		p.supply.free = measured.free
 		p.supply.isLate = a.Replicas > 1
 	case !measured.isAmple:
-		guess, err := a.recallGuess(ctx, missing)
-		if err != nil {
+		if err := a.readWork(ctx, missing); err != nil {
 			return p, err
 		}
-		if guess > 0 {
+		if guess := budgetOf(a.work()); guess > 0 {
 			p.supply.free = guess / 2 // The streams that every cluster has take about half.
 		}
 	}
@@ -77,25 +76,56 @@ func (a *provisioner) planStreams(ctx context.Context, missing []jetstream.Strea
 
 	if p.supply.free < ample {
 		a.countChosenSizes(&p.supply, chosen)
+		if err := a.readWork(ctx, missing); err != nil {
+			return p, err
+		}
 	}
 
 	canProbe := (measured.isScarce || measured.isAmple) && !p.limitsStreams
-	mayGrow := canProbe || a.Replicas == 1
+	mayGrow := (canProbe || a.Replicas == 1) && !a.mayPredateGrowth(p)
 	p.claims = a.listClaims(ctx, missing, p.quota, mayGrow)
 	p.sizes = planSizes(p.claims, p.supply)
 	return p, nil
 }
 
-// recallGuess returns how much storage the creator of WORK has assumed after a refusal, or 0.
-func (a *provisioner) recallGuess(ctx context.Context, missing []jetstream.StreamConfig) (int64, error) {
-	work := a.Cluster.Stream(wire.Work)
-	if a.Cluster == "" || slices.ContainsFunc(missing, func(c jetstream.StreamConfig) bool { return c.Name == work }) {
-		return 0, nil
+// readWork looks up WORK, which shows how the cluster's first streams were planned, unless it is known or missing.
+func (a *provisioner) readWork(ctx context.Context, missing []jetstream.StreamConfig) error {
+	name := a.Cluster.Stream(wire.Work)
+	isMissing := slices.ContainsFunc(missing, func(c jetstream.StreamConfig) bool { return c.Name == name })
+	if _, isKnown := a.existing[name]; isKnown || isMissing || a.Cluster == "" {
+		return nil
+	}
+	return a.readConfigs(ctx, readableStreams(ctx, a.nc, []string{name}))
+}
+
+// work returns the configuration of WORK, which is empty unless that stream has been looked up or created.
+func (a *provisioner) work() jetstream.StreamConfig { return a.existing[a.Cluster.Stream(wire.Work)] }
+
+// budgetOf returns how much storage the creator of a stream has assumed, or 0.
+func budgetOf(c jetstream.StreamConfig) int64 {
+	budget, _ := strconv.ParseInt(c.Metadata[wire.MetadataBudget], 10, 64)
+	return budget
+}
+
+// mayPredateGrowth reports whether an earlier release may have created the cluster. After a rollback to that release no node
+// would enlarge a stream, so new ones should not start small.
+//
+// A cluster that began with ample storage looks the same in every release. It counts as older only while several more streams
+// fit, so that it can have many stores.
+func (a *provisioner) mayPredateGrowth(p plan) bool {
+	work := a.work()
+	_, hasStartedSmall := work.Metadata[wire.MetadataAutomaticSize]
+	switch {
+	case hasStartedSmall || work.MaxBytes <= 0:
+		return false
+	case budgetOf(work) > 0:
+		return true
+	case a.chosenSize(work) > 0:
+		return false
 	}
 
-	err := a.readConfigs(ctx, readableStreams(ctx, a.nc, []string{work}))
-	guess, _ := strconv.ParseInt(a.existing[work].Metadata[wire.MetadataBudget], 10, 64)
-	return guess, err
+	wasReduced := work.MaxBytes < min(a.wantedSize(jetstream.StreamConfig{Name: work.Name}), p.perStream)
+	return wasReduced || p.supply.free > keptStreams*p.supply.defaultSize
 }
 
 // countChosenSizes adds to s the sizes that the user has chosen for other streams.
