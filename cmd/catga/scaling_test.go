@@ -56,6 +56,7 @@ func TestSurplusAndMissingServersAreNamed(t *testing.T) {
 	remove(extra, "a")
 
 	remove(m3, "m3")
-	join("second")
 	expect("status", "not running: m3. The cluster would not survive")
+
+	join("second") // This comes last, because a late joiner looks like a restart, which withholds the finding for a minute.
 }
