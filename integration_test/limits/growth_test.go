@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -87,17 +88,26 @@ func TestShortLivedWritersGrowAStore(t *testing.T) {
 	})
 }
 
+// The lost server is the meta leader, so the store fills up while NATS can change no stream.
 func TestStoreGrowsWhileAServerIsDown(t *testing.T) {
 	t.Parallel()
 	natstest.Slow(t)
 	servers := natstest.StartCluster(t, 3, natstest.ConfigText("jetstream { max_file_store: 512MB }")).Servers
-	l := &lab{T: t, url: servers[0].URL()}
+	l := &lab{T: t}
+	info, _ := l.inspect(servers[0])
+	lost := max(slices.IndexFunc(servers, func(s *natstest.Server) bool { return s.Name() == info.Meta.Leader }), 0)
+
+	l.url = servers[(lost+1)%len(servers)].URL()
 	n, documents := l.openDocuments()
 	first := readSizes(l.ctx(), n)["state.documents"]
 
-	servers[2].Kill()
+	servers[lost].Kill()
 	for i := int64(0); i*documentBytes < 2*first; i++ {
-		l.must(l.storeDocument(documents, fmt.Sprint(i)))
+		err := l.storeDocument(documents, fmt.Sprint(i))
+		if errors.Is(err, context.DeadlineExceeded) { // An election can outlast one call.
+			err = l.storeDocument(documents, fmt.Sprint(i))
+		}
+		l.must(err)
 	}
 }
 

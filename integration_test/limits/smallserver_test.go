@@ -64,7 +64,7 @@ func loginURL(s *natstest.Server, user string) string {
 }
 
 // inspect returns one server's own view of its streams and consumers.
-func (l unevenLab) inspect(s *natstest.Server) (info server.JSInfo, streams []server.StreamDetail) {
+func (l *lab) inspect(s *natstest.Server) (info server.JSInfo, streams []server.StreamDetail) {
 	req, err := http.NewRequestWithContext(l.ctx(), http.MethodGet, s.MonitorURL()+"/jsz?consumers=1&config=1", nil)
 	l.must(err)
 	req.Close = true

@@ -31,6 +31,10 @@ const (
 	// A stream that cannot grow is tried again with exponential backoff.
 	firstGrowthBackoff, maxGrowthBackoff = time.Second, time.Minute
 
+	// electionWait is how long a write that does not fit waits for further attempts after an outage has failed a step. NATS
+	// changes no stream while it elects its meta leader, although the stream itself can accept writes.
+	electionWait = 15 * time.Second
+
 	// capacityWait is short because a write is waiting. The target of a stream already fits the servers that it began on.
 	capacityWait = 50 * time.Millisecond
 
@@ -60,6 +64,8 @@ type growingStream struct {
 	seenAt  time.Time // when size was first seen
 	backoff time.Duration
 	retryAt time.Time
+	// outageEnd is the end of the electionWait, or zero unless an outage has failed the last step.
+	outageEnd time.Time
 }
 
 // allowGrowth lets the writes of a connection enlarge the streams of a cluster. That includes those that the connection
@@ -178,7 +184,8 @@ func MakeSpace(ctx context.Context, nc *nats.Conn, info *jetstream.StreamInfo, i
 func (s *growingStream) needsReading() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.gauge.needsReading() && !time.Now().Before(s.retryAt)
+	now := time.Now()
+	return s.gauge.needsReading() && (!now.Before(s.retryAt) || now.Before(s.outageEnd))
 }
 
 // pressure is the conclusion from a reading.
@@ -204,17 +211,20 @@ func (s *growingStream) observe(nc *nats.Conn, info *jetstream.StreamInfo, incom
 		s.seenAt = now
 		s.backoff = 0
 		s.retryAt = now
+		s.outageEnd = time.Time{}
 	}
 
 	used := int64(info.State.Bytes) + max(incoming, s.gauge.inFlight)
 	s.gauge.record(info, used)
 	age := max(now.Sub(s.seenAt), info.TimeStamp.Sub(lastStep(info.Config))) // The clocks of two servers can differ.
+	fits := used <= level(info.Config, fullParts)
+	awaitsRetry := !fits && now.Before(s.outageEnd)
 	return pressure{
 		used:     used,
-		isDue:    used > level(info.Config, dueParts) && !now.Before(s.retryAt),
+		isDue:    used > level(info.Config, dueParts) && (!now.Before(s.retryAt) || awaitsRetry),
 		isUrgent: used > level(info.Config, urgentParts),
-		fits:     used <= level(info.Config, fullParts),
-		wait:     stepInterval - max(age, 0),
+		fits:     fits,
+		wait:     max(stepInterval-max(age, 0), s.retryAt.Sub(now)),
 	}
 }
 
@@ -288,14 +298,17 @@ func (s *growingStream) startStep(ctx context.Context, js jetstream.JetStream, i
 
 // postpone delays the next attempt after a failure. Only a refusal makes the delay grow, because an outage ends unannounced.
 func (s *growingStream) postpone(err error) {
-	limit := firstGrowthBackoff
-	if errors.Is(err, errNoStorage) || errors.Is(err, errServersTooSmall) || errors.Is(err, natsio.ErrDenied) {
-		limit = maxGrowthBackoff
-	}
+	isRefusal := errors.Is(err, errNoStorage) || errors.Is(err, errServersTooSmall) || errors.Is(err, natsio.ErrDenied)
 
 	s.mu.Lock()
 	isFirst := s.backoff == 0
-	s.backoff = min(max(2*s.backoff, firstGrowthBackoff), limit)
+	if isRefusal {
+		s.backoff = min(max(2*s.backoff, firstGrowthBackoff), maxGrowthBackoff)
+		s.outageEnd = time.Time{}
+	} else {
+		s.backoff = firstGrowthBackoff
+		s.outageEnd = cmp.Or(s.outageEnd, time.Now().Add(electionWait))
+	}
 	s.retryAt = time.Now().Add(s.backoff)
 	size := s.size
 	s.mu.Unlock()
