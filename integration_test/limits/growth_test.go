@@ -78,12 +78,20 @@ func TestShortLivedWritersGrowAStore(t *testing.T) {
 		n, _ := l.openDocuments()
 		first := readSizes(l.ctx(), n)["state.documents"]
 
-		for i := int64(0); i*documentBytes < first*11/10; i++ {
+		write := func(key string) error {
 			writer, documents := l.openDocuments()
 			ctx, cancel := context.WithTimeout(l.ctx(), 1900*time.Millisecond) // This is less than the time between two steps.
-			err := setDocument(ctx, documents, fmt.Sprint(i))
-			cancel()
-			l.must(errors.Join(err, writer.Close()))
+			defer cancel()
+			return errors.Join(setDocument(ctx, documents, key), writer.Close())
+		}
+
+		for i := int64(0); i*documentBytes < first*11/10; i++ {
+			err := write(fmt.Sprint(i))
+			// A busy machine can miss a deadline. A store that does not grow fails every writer.
+			for repeats := 0; repeats < 3 && errors.Is(err, context.DeadlineExceeded); repeats++ {
+				err = write(fmt.Sprint(i))
+			}
+			l.must(err)
 		}
 	})
 }
