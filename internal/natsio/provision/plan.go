@@ -4,8 +4,8 @@ package provision
 //
 // NATS reserves the whole size limit of a stream, and nobody knows in advance which streams a program fills. New streams
 // therefore take their default sizes only from the storage that exceeds several such streams. If that is too little, they
-// start with a small share of the free storage, and grow as they fill. A stream that cannot grow starts with a larger share.
-// More free storage never gives a stream less, and never leaves less for the others.
+// start with a small share of the free storage, and grow as they fill. A stream that cannot count on growth starts with a
+// larger share. With either share, more free storage never gives a stream less, and never leaves less for the others.
 
 const (
 	// keptStreams is how many streams of the default size must still fit after a new one has got more than its share.

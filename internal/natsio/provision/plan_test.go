@@ -92,7 +92,7 @@ func (c *modelCluster) create(calls ...call) *modelCluster {
 
 		var claims []claim
 		for _, name := range names {
-			canGrow := !c.isFixed && name != "later"
+			canGrow := !c.isFixed && name != "later" && !c.mayPredateGrowth()
 			claims = append(claims, claim{name: name, want: defaultSizeOf(name), chosen: c.chosen[name], canGrow: canGrow})
 		}
 
@@ -107,6 +107,13 @@ func (c *modelCluster) create(calls ...call) *modelCluster {
 		}
 	}
 	return c
+}
+
+func (c *modelCluster) mayPredateGrowth() bool {
+	if c.chosen["work"] > 0 {
+		return mayPredateGrowth(c.streams["mail"])
+	}
+	return mayPredateGrowth(c.streams["work"])
 }
 
 // fill writes to a stream until it has the given size or is full, and returns its size.
@@ -218,7 +225,10 @@ func TestMoreStorageNeverGivesLess(t *testing.T) {
 		var before *modelCluster
 		for limit := int64(256e6); limit < 50e9; limit += limit / 50 {
 			c := newModel(t, limit).create(order...)
-			if before != nil && c.server.free < before.server.free-mib { // Divisions round.
+
+			// The larger shares that prepare for a rollback come from the free storage.
+			isComparable := before != nil && c.mayPredateGrowth() == before.mayPredateGrowth()
+			if isComparable && c.server.free < before.server.free-mib { // Divisions round.
 				t.Errorf("%d MiB leave %d MiB free, but less storage leaves %d", limit/mib, c.server.free/mib, before.server.free/mib)
 			}
 			for name, size := range c.sizes() {

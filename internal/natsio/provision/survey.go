@@ -62,10 +62,10 @@ func (a *provisioner) planStreams(ctx context.Context, missing []jetstream.Strea
 		p.supply.free = measured.free
 		p.supply.isLate = a.Replicas > 1
 	case !measured.isAmple:
-		if err := a.readWork(ctx, missing); err != nil {
+		if err := a.readSample(ctx, missing); err != nil {
 			return p, err
 		}
-		if guess := budgetOf(a.work()); guess > 0 {
+		if guess := budgetOf(a.sample()); guess > 0 {
 			p.supply.free = guess / 2 // The streams that every cluster has take about half.
 		}
 	}
@@ -76,21 +76,32 @@ func (a *provisioner) planStreams(ctx context.Context, missing []jetstream.Strea
 
 	if p.supply.free < ample {
 		a.countChosenSizes(&p.supply, chosen)
-		if err := a.readWork(ctx, missing); err != nil {
+		if err := a.readSample(ctx, missing); err != nil {
 			return p, err
 		}
 	}
 
 	canProbe := (measured.isScarce || measured.isAmple) && !p.limitsStreams
-	mayGrow := (canProbe || a.Replicas == 1) && !a.mayPredateGrowth(p)
+	mayGrow := (canProbe || a.Replicas == 1) && !mayPredateGrowth(a.sample())
 	p.claims = a.listClaims(ctx, missing, p.quota, mayGrow)
 	p.sizes = planSizes(p.claims, p.supply)
 	return p, nil
 }
 
-// readWork looks up WORK, which shows how the cluster's first streams were planned, unless it is known or missing.
-func (a *provisioner) readWork(ctx context.Context, missing []jetstream.StreamConfig) error {
-	name := a.Cluster.Stream(wire.Work)
+// sampleName returns a stream that every cluster has, and that shows how the cluster's first streams were planned. One with a
+// chosen size does not show that.
+func (a *provisioner) sampleName() string {
+	for _, s := range []wire.Stream{wire.Work, wire.Mail, wire.Fanout, wire.Dead} {
+		if c := Config(a.Cluster, s, jetstream.StreamConfig{}); a.chosenSize(c) == 0 {
+			return c.Name
+		}
+	}
+	return a.Cluster.Stream(wire.Work)
+}
+
+// readSample looks up the stream of sampleName, unless it is known or missing.
+func (a *provisioner) readSample(ctx context.Context, missing []jetstream.StreamConfig) error {
+	name := a.sampleName()
 	isMissing := slices.ContainsFunc(missing, func(c jetstream.StreamConfig) bool { return c.Name == name })
 	if _, isKnown := a.existing[name]; isKnown || isMissing || a.Cluster == "" {
 		return nil
@@ -98,8 +109,8 @@ func (a *provisioner) readWork(ctx context.Context, missing []jetstream.StreamCo
 	return a.readConfigs(ctx, readableStreams(ctx, a.nc, []string{name}))
 }
 
-// work returns the configuration of WORK, which is empty unless that stream has been looked up or created.
-func (a *provisioner) work() jetstream.StreamConfig { return a.existing[a.Cluster.Stream(wire.Work)] }
+// sample returns the configuration of the stream of sampleName, which is empty unless it has been looked up or created.
+func (a *provisioner) sample() jetstream.StreamConfig { return a.existing[a.sampleName()] }
 
 // budgetOf returns how much storage the creator of a stream has assumed, or 0.
 func budgetOf(c jetstream.StreamConfig) int64 {
@@ -107,25 +118,12 @@ func budgetOf(c jetstream.StreamConfig) int64 {
 	return budget
 }
 
-// mayPredateGrowth reports whether an earlier release may have created the cluster. After a rollback to that release no node
-// would enlarge a stream, so new ones should not start small.
-//
-// A cluster that began with ample storage looks the same in every release. It counts as older only while several more streams
-// fit, so that it can have many stores.
-func (a *provisioner) mayPredateGrowth(p plan) bool {
-	work := a.work()
-	_, hasStartedSmall := work.Metadata[wire.MetadataAutomaticSize]
-	switch {
-	case hasStartedSmall || work.MaxBytes <= 0:
-		return false
-	case budgetOf(work) > 0:
-		return true
-	case a.chosenSize(work) > 0:
-		return false
-	}
-
-	wasReduced := work.MaxBytes < min(a.wantedSize(jetstream.StreamConfig{Name: work.Name}), p.perStream)
-	return wasReduced || p.supply.free > keptStreams*p.supply.defaultSize
+// mayPredateGrowth reports whether an earlier release may have created the cluster of a sample. After a rollback to that release
+// no node would enlarge a stream, so new ones must not start small. A cluster that began with ample storage looks the same in
+// every release.
+func mayPredateGrowth(sample jetstream.StreamConfig) bool {
+	_, hasStartedSmall := sample.Metadata[wire.MetadataAutomaticSize]
+	return sample.MaxBytes > 0 && !hasStartedSmall
 }
 
 // countChosenSizes adds to s the sizes that the user has chosen for other streams.

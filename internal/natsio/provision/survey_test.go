@@ -21,17 +21,18 @@ func TestNewStreamsOfAnOlderClusterDoNotStartSmall(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		storage     string
-		workBytes   int64
+		bytes       int64
 		metadata    map[string]string
 		isChosen    bool
 		startsSmall bool
 	}{
-		"a budget":          {storage: "4GB", workBytes: defaultBytes, metadata: budget},
-		"a reduced size":    {storage: "4GB", workBytes: 300 * mib},
-		"a default size":    {storage: "6200MB", workBytes: defaultBytes},
-		"little is left":    {storage: "4GB", workBytes: defaultBytes, startsSmall: true},
-		"a chosen size":     {storage: "4GB", workBytes: 300 * mib, isChosen: true, startsSmall: true},
-		"an automatic size": {storage: "4GB", workBytes: 64 * mib, metadata: automatic, startsSmall: true},
+		"a budget":             {storage: "4GB", bytes: defaultBytes, metadata: budget},
+		"a reduced size":       {storage: "4GB", bytes: 300 * mib},
+		"a default size":       {storage: "6200MB", bytes: defaultBytes},
+		"little is left":       {storage: "4GB", bytes: defaultBytes},
+		"beside a chosen size": {storage: "4GB", bytes: defaultBytes, isChosen: true},
+		"an automatic size":    {storage: "4GB", bytes: 64 * mib, metadata: automatic, startsSmall: true},
+		"both kinds of size":   {storage: "4GB", bytes: 64 * mib, metadata: automatic, isChosen: true, startsSmall: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := natstest.Start(t, natstest.ConfigText("jetstream { max_file: "+c.storage+" }"))
@@ -41,16 +42,25 @@ func TestNewStreamsOfAnOlderClusterDoNotStartSmall(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			work := Config(cluster, wire.Work, jetstream.StreamConfig{MaxBytes: c.workBytes, Metadata: c.metadata})
-			if _, err := js.CreateStream(t.Context(), work); err != nil {
+			o := Options{Cluster: cluster, Configure: func(config *jetstream.StreamConfig) {
+				if c.isChosen && config.Name == cluster.Stream(wire.Work) {
+					config.MaxBytes = 100 * mib
+				}
+			}}
+
+			planned := wire.Work
+			if c.isChosen {
+				planned = wire.Mail
+				if err := Ensure(t.Context(), nc, o, Config(cluster, wire.Work, jetstream.StreamConfig{})); err != nil {
+					t.Fatal(err)
+				}
+			}
+
+			first := Config(cluster, planned, jetstream.StreamConfig{MaxBytes: c.bytes, Metadata: c.metadata})
+			if _, err := js.CreateStream(t.Context(), first); err != nil {
 				t.Fatal(err)
 			}
 
-			o := Options{Cluster: cluster, Configure: func(config *jetstream.StreamConfig) {
-				if c.isChosen && config.Name == work.Name {
-					config.MaxBytes = c.workBytes
-				}
-			}}
 			events := Config(cluster, wire.Events, jetstream.StreamConfig{})
 			if err := Ensure(t.Context(), nc, o, events); err != nil {
 				t.Fatal(err)
