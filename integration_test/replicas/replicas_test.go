@@ -17,6 +17,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/jobs"
 	"github.com/catga/catga-go/state"
@@ -260,7 +261,13 @@ func TestSilentMachine(t *testing.T) {
 	time.Sleep(10 * time.Second) // The others elect new leaders.
 	for name, after := range s.measure(t) {
 		t.Logf("%s: %v before, %v after", name, before[name], after)
-		if after > 2*before[name]+500*time.Millisecond { // The constant allows for a busy machine.
+
+		limit := 2*before[name] + 500*time.Millisecond // The constant allows for a busy machine.
+		if _, isSearch := s.searches(t.Context())[name]; isSearch {
+			// The hedged requests multiply the CPU time of a search, whereas each unhedged loss would cost it a timeout.
+			limit = 4*before[name] + natsio.RequestTimeout
+		}
+		if after > limit {
 			natstest.Latef(t, "%s took %v, and only %v before the machine fell silent", name, after, before[name])
 		}
 	}
