@@ -9,6 +9,7 @@
 //     and measure.go finds out how much storage the servers have.
 //   - growth.go enlarges a stream before a write, as growthrule.go decides.
 //   - limits.go validates the limits that users choose, and update.go changes them on an existing stream.
+//   - features.go turns on the optional settings that an existing stream lacks.
 //   - change.go makes every change of a stream, and preflight.go asks its servers first.
 //   - layout.go turns an entry of wire.Layout into a stream configuration, and compare.go checks an existing one.
 //   - filesystem.go probes which file names the server can store, and naming.go chooses consumer names that fit.
