@@ -35,6 +35,7 @@ func TestProgramsCompile(t *testing.T) {
 		releasetest.Ninth:    ninth,
 		releasetest.Tenth:    ninth,
 		releasetest.Eleventh: ninth,
+		releasetest.Twelfth:  ninth,
 	}
 	forEachRelease(t, firstAPI, func(t *testing.T, release *version) {
 		dirs := public[release.commit]

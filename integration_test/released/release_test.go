@@ -50,7 +50,8 @@ var (
 	ninth    = newVersion(releasetest.Ninth, ninthAPI, currentDeps)
 	tenth    = newVersion(releasetest.Tenth, tenthAPI, currentDeps)
 	eleventh = newVersion(releasetest.Eleventh, eleventhAPI, currentDeps)
-	releases = []*version{first, second, third, fourth, fifth, sixth, seventh, eighth, ninth, tenth, eleventh}
+	twelfth  = newVersion(releasetest.Twelfth, eleventhAPI, currentDeps)
+	releases = []*version{first, second, third, fourth, fifth, sixth, seventh, eighth, ninth, tenth, eleventh, twelfth}
 	// previous is the only release with which a cluster may be mixed.
 	previous = releases[len(releases)-1]
 )

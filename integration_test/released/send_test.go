@@ -18,7 +18,7 @@ type deposit struct{ Amount int64 }
 
 func (deposit) Kind() string { return "deposit" }
 
-func TestPreviousReleaseTakesUnsentMessagesForNoValues(t *testing.T) {
+func TestReleaseWithoutAnOutboxTakesUnsentMessagesForNoValues(t *testing.T) {
 	t.Parallel()
 	program := must(t, eleventh.program)
 	url := startServer(t, program) // Everyone has the permissions that this release has printed.

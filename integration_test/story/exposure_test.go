@@ -24,9 +24,6 @@ var (
 	letterPattern = regexp.MustCompile(`"seq":"?(\d+)`)
 )
 
-// withdrawnSecrets are those that a permission of the previous release no longer reveals. They need a new one.
-var withdrawnSecrets = []string{"secret-state-key", "secret-state-value"}
-
 func TestPermissionsRevealTheSameAsBefore(t *testing.T) {
 	urls := map[build]string{}
 	for b, program := range buildLongterm(t) {
@@ -37,15 +34,14 @@ func TestPermissionsRevealTheSameAsBefore(t *testing.T) {
 	}
 
 	for _, action := range []string{
-		"read", "bodies", "replay", "drop", "pause", "demo", "run", "signal", "discard", "seek", "configure", "retire",
+		"read", "bodies", "replay", "drop", "pause", "demo", "run", "signal", "discard", "seek", "configure", "retire", "state",
 	} {
 		before := listSecrets(t, urls[previous], action)
 		after := listSecrets(t, urls[current], action)
 		t.Logf("%s reveals %q before, and %q now", action, before, after)
 
-		want := slices.DeleteFunc(before, func(s string) bool { return slices.Contains(withdrawnSecrets, s) })
-		if !slices.Equal(after, want) {
-			t.Errorf("%s reveals %q, want %q", action, after, want)
+		if !slices.Equal(after, before) {
+			t.Errorf("%s reveals %q, want %q", action, after, before)
 		}
 	}
 }

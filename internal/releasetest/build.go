@@ -25,11 +25,12 @@ const (
 	Ninth    = "33c9401d" // adds the package presence, prefixes of state, old tokens and the election timeout of 1.5 s
 	Tenth    = "f97b8685" // adds the eviction of departed nodes, flow control of presence, and its lists for operators
 	Eleventh = "f4d5127d" // adds transactions and TTLs of state, paused schedules, assigned tasks and MailNone
+	Twelfth  = "f2933be1" // adds the outbox of state stores, and streams that grow
 )
 
 // Previous is the latest release. Only its nodes must work beside those of the working tree, in a rolling update or a
 // rollback. The programs and the stored data of every release must keep working.
-const Previous = Eleventh
+const Previous = Twelfth
 
 // Module is the path of the root module.
 const Module = "github.com/catga/catga-go"

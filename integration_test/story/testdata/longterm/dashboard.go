@@ -34,6 +34,7 @@ func (s *service) expose(ctx context.Context) (url string, err error) {
 		Authorize: authorizeGranted,
 		Enable: []dashboard.Action{
 			dashboard.Run, dashboard.Signal, dashboard.Discard, dashboard.Seek, dashboard.Configure, dashboard.Retire,
+			dashboard.StateValues,
 		},
 	})
 	return httptest.NewServer(handler).URL, err // It runs until the process exits.
