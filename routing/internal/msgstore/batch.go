@@ -3,6 +3,7 @@ package msgstore
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // maxReservedBytes limits how much space a batch reserves in LATER before it stores the messages. A reservation is
@@ -111,9 +113,20 @@ func (s *Store) replaceAllTaken(ctx context.Context, ms []Message, out []*nats.M
 		}
 	}
 
-	_ = flight.ForEach(maxConcurrentReplacements, len(taken), func(n int) error {
-		if i := taken[n]; last[out[i].Subject] == i {
-			errs[i] = s.replaceIfTaken(ctx, ms[i], out[i], errs[i])
+	skipped := map[string][]wire.Row{}
+	byID := map[string][]int{} // The rows with one ID share their condition, so concurrent ones would keep conflicting.
+	for _, i := range taken {
+		if subject := out[i].Subject; last[subject] != i {
+			skipped[subject] = append(skipped[subject], rowOf(ms[i].Header))
+		} else {
+			byID[ms[i].ID] = append(byID[ms[i].ID], i)
+		}
+	}
+
+	ids := slices.Sorted(maps.Keys(byID))
+	_ = flight.ForEach(maxConcurrentReplacements, len(ids), func(n int) error {
+		for _, i := range byID[ids[n]] {
+			errs[i] = s.replaceIfTaken(ctx, ms[i], out[i], errs[i], skipped[out[i].Subject]...)
 		}
 		return nil
 	})

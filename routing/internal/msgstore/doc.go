@@ -15,6 +15,7 @@
 //   - How is a delayed message or a retry stored, and whose clock counts? later.go. Package queue decides when to
 //     retry, in its retry.go.
 //   - How is one replaced or removed while the server may be firing it? firing.go, with barrier.go and replace.go.
+//   - What keeps a repeated row of an outbox from replacing or reviving one? repeat.go and receipt.go.
 //   - How are recurring schedules stored? schedule.go. What keeps their ticks from filling LATER? retention.go.
 //   - What restarts delayed messages and schedules after NATS was out of storage? watchdog.go, with dueindex.go and
 //     ticks.go. It does the same for the timers of jobs.

@@ -101,6 +101,11 @@ func (s *Store) awaitStaleFiring(ctx context.Context, due time.Time) (wasDue boo
 // secureSuccessor must follow the write of m, which has replaced a message with the given due time. It undoes the effect of a
 // stale firing. If m has fired by itself in the meantime, Forward deduplicates the second copy.
 func (s *Store) secureSuccessor(ctx context.Context, m *nats.Msg, due time.Time) error {
+	return s.secureSuccessorWith(ctx, m, due, nil)
+}
+
+// secureSuccessorWith is secureSuccessor, but leaves a message that is gone to restore, unless that is nil.
+func (s *Store) secureSuccessorWith(ctx context.Context, m *nats.Msg, due time.Time, restore func() error) error {
 	wasDue, err := s.awaitStaleFiring(ctx, due)
 	if err != nil || !wasDue {
 		return err
@@ -114,6 +119,9 @@ func (s *Store) secureSuccessor(ctx context.Context, m *nats.Msg, due time.Time)
 	if err != nil {
 		return err
 	}
+	if !exists && restore != nil {
+		return restore()
+	}
 	if !exists {
 		current = read.Message{Subject: m.Subject, Header: m.Header, Data: m.Data}
 	}
@@ -124,7 +132,7 @@ func (s *Store) secureSuccessor(ctx context.Context, m *nats.Msg, due time.Time)
 }
 
 // GuardRemoval calls remove, which removes messages from LATER, so that no stale firing can hit the next message on one of their
-// subjects. Those that are due may have fired by then.
+// subjects, and no relay can revive them. Those that are due may have fired by then.
 func (s *Store) GuardRemoval(ctx context.Context, ms []read.Message, remove func() (hasRemoved bool, err error)) error {
 	var earliest time.Time
 	isFiring := false
@@ -142,6 +150,10 @@ func (s *Store) GuardRemoval(ctx context.Context, ms []read.Message, remove func
 		if err := s.awaitBarrier(ctx); err != nil && !natsio.IsFull(err) {
 			return err
 		}
+	}
+
+	if err := s.storeReceiptsOf(ctx, ms); err != nil && !natsio.IsFull(err) {
+		return err
 	}
 
 	hasRemoved, err := remove()
