@@ -28,6 +28,10 @@ func outboxFindings(s *State) (out []Finding) {
 			place = "the store"
 			fix = "# The destination may be full. The log of the relay has the error, and this shows which node that is:\ncatga owners"
 		}
+		if o.HasNoRelay {
+			fix = "# Start a member that calls state.Open for this store. If one is running, check its log, and that its NATS\n" +
+				"# user may delete the messages of the store. This shows whether a node is the relay:\ncatga owners"
+		}
 
 		f := Finding{
 			Level: "warn", Code: codeOutboxStuck, Title: "The outbox of " + database + " is stuck", Subject: database,
@@ -38,10 +42,13 @@ func outboxFindings(s *State) (out []Finding) {
 		if !o.IsReadable {
 			f.Detail = "No node can read " + place + ", as far as they report, so committed messages may stay there."
 		}
+		if o.HasNoRelay {
+			f.Detail += " No running member relays it."
+		}
 		f.Detail += describeLastError(s, o.LastError)
 
 		// Without an error, the row may be the start of a job that waits for the job that it replaces.
-		isFailing := o.LastError != "" || !o.IsReadable
+		isFailing := o.LastError != "" || !o.IsReadable || o.HasNoRelay
 		if isFailing && o.Stalled >= outboxPageAfter {
 			f.Level = "bad"
 		}

@@ -108,3 +108,34 @@ func TestStuckOutboxOfAStoreIsAFinding(t *testing.T) {
 		s.wantText(scrape(s.sender), `catga_outbox_oldest_seconds{database="state.orders"} 0`)
 	})
 }
+
+func TestRowWithoutARelayIsAFinding(t *testing.T) {
+	natstest.Heavy(t)
+	runScene(t, func(s *scene) {
+		ctx := s.t.Context()
+		worker := s.Node("worker", func(n *cluster.Node) {
+			cluster.Handle(n, func(context.Context, *cluster.Msg[receipt]) error { return nil })
+		})
+		packed, err := worker.Pack(ctx, cluster.Any(), receipt{})
+		s.must(err)
+
+		tool, err := cluster.New(worker.Conn(), cluster.Config{Cluster: worker.Cluster()}) // It never connects to the cluster.
+		s.must(err)
+		orders, err := state.Open[int](ctx, tool, "orders")
+		s.must(err)
+		_, err = orders.Update(ctx, "17", func(*int) error { return nil }, state.Send(packed...))
+		s.must(err)
+		s.must(tool.Close())
+		s.wait(50 * time.Second)
+		s.wantCodes()
+
+		s.wait(15 * time.Second)
+		_, f, _ := s.diagnose(codeOutboxStuck)
+		s.wantText(f.Detail+scrape(s.sender), "No running member relays it", `catga_outbox_oldest_seconds{database="state.orders"} 6`)
+
+		_, err = state.Open[int](ctx, worker, "orders")
+		s.must(err)
+		s.wait(10 * time.Second)
+		s.wantCodes()
+	})
+}

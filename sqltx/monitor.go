@@ -112,14 +112,14 @@ func (m *monitor) readBacklog(ctx context.Context) (oldest int64, err error) {
 	return oldest, nil
 }
 
-func (m *monitor) report(now time.Time) vitals.OutboxReport {
+func (m *monitor) report(now time.Time) (vitals.OutboxReport, bool) {
 	m.mu.Lock()
 	r := m.backlog.report(now)
 	m.mu.Unlock()
 
 	r.Database = m.db.name
 	r.LastError = m.db.lastFailure.Describe(now)
-	return r
+	return r, true
 }
 
 // relayIsMissing reports whether it is certain that no node has been elected as the relay for this name.

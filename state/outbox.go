@@ -16,7 +16,6 @@ import (
 	"github.com/catga/catga-go/internal/link/testhook"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
-	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/nodelocal"
 	"github.com/catga/catga-go/internal/shutdown"
@@ -49,7 +48,7 @@ func (s signal) notify() {
 // startOutbox does no I/O. It is called once for each node and store.
 func startOutbox(n *cluster.Node, b *bucket, store string) *outbox {
 	o := &outbox{bucket: b, node: n, store: store, committed: make(signal, 1)}
-	o.relay = &relay{bucket: b, node: n, unsendable: map[uint64]time.Time{}}
+	o.relay = &relay{bucket: b, node: n, store: store, unsendable: map[uint64]time.Time{}}
 	nodelocal.AddService(n, o.run)
 	nodelocal.AddFinalTask(n, func(ctx context.Context) {
 		if o.owesLastRound.Load() {
@@ -82,10 +81,7 @@ func (o *outbox) run(ctx context.Context) {
 		return
 	}
 	o.isUsed.Store(true)
-
-	var monitoring sync.WaitGroup
-	defer monitoring.Wait()
-	monitoring.Go(func() { o.monitor(ctx) })
+	nodelocal.Get(o.node, vitals.NewOutboxes).Add(o.relay.report)
 
 	for ctx.Err() == nil {
 		if o.checkPermissions(ctx) == nil { // A node that may only read must not win the election.
@@ -195,27 +191,6 @@ func (o *outbox) relayIfVacant(ctx context.Context) {
 	holder, err := o.node.Holder(ctx, wire.OutboxLock(o.store))
 	if err == nil && holder.Node == "" {
 		_ = o.relay.drain(ctx, ctx) // The relay reports its errors.
-	}
-}
-
-// monitor reads the oldest row for the findings and the metrics. It is independent of the relay, which can hang or move.
-func (o *outbox) monitor(ctx context.Context) {
-	var latest atomic.Pointer[vitals.OutboxReading]
-	latest.Store(&vitals.OutboxReading{At: time.Now()})
-	nodelocal.Get(o.node, vitals.NewOutboxes).Add(func(now time.Time) vitals.OutboxReport {
-		r := latest.Load().Report(now)
-		r.Database = wire.OutboxName(o.store)
-		r.IsStore = true
-		r.LastError = o.relay.failure.Describe(now)
-		return r
-	})
-
-	for natsio.Sleep(ctx, vitals.OutboxInterval) {
-		oldest, err := o.readOldestRow(ctx)
-		o.relay.failure.Record(err, time.Now())
-		if err == nil {
-			latest.Store(latest.Load().Next(oldest.Seq, clock.Of(o.nc).Since(oldest.Time), time.Now()))
-		}
 	}
 }
 

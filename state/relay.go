@@ -5,11 +5,13 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/inspect/vitals"
 	"github.com/catga/catga-go/internal/job/packedjob"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/write"
@@ -20,8 +22,8 @@ import (
 
 // The rows of an outbox are in the order of their commits, because they share the stream and the batch with their changes. A
 // relay reads them in that order, sends none before the earlier ones of its subject are stored, and deletes only what it has
-// sent. A successor or a concurrent relay can therefore repeat a message, which NATS deduplicates, but cannot lose one or
-// let it overtake another.
+// sent. A successor or a concurrent relay can therefore repeat a message, but cannot lose one or let it overtake another.
+// NATS deduplicates the repeat, and a delayed message is recognized by the sequence of its row.
 
 const (
 	rowsPerPage     = 500
@@ -34,7 +36,9 @@ const (
 type relay struct {
 	*bucket
 	node    *cluster.Node
+	store   string
 	failure vitals.OutboxFailure
+	reading atomic.Pointer[vitals.OutboxReading] // nil until the first page
 
 	turn        flight.Limiter[struct{}] // guards the remaining fields
 	sweep       *sweep                   // nil after an error
@@ -50,6 +54,7 @@ type sweep struct {
 	floor    uint64 // All rows before this sequence have been sent.
 	barriers packedjob.Barriers
 	left     int       // the number of rows that stay
+	oldest   time.Time // when the oldest unsent row was stored, or zero if there is none
 	refusal  error     // why a row stays that a node with other permissions or settings could send
 	endsAt   time.Time // zero until the sweep has reached the newest row
 }
@@ -126,7 +131,11 @@ func (r *relay) relayNext(ctx, deleting context.Context) (hasMore bool, err erro
 		return false, err
 	}
 
+	if len(found) == 0 {
+		r.recordReading(time.Time{})
+	}
 	for page := range slices.Chunk(found, rowsPerPage) {
+		r.recordReading(page[0].Time)
 		if err := r.deleteRows(deleting, r.sendPage(ctx, page)); err != nil {
 			return false, err
 		}
@@ -142,9 +151,8 @@ func (r *relay) relayNext(ctx, deleting context.Context) (hasMore bool, err erro
 func (r *relay) sendPage(ctx context.Context, page []read.Message) (finished []uint64) {
 	s := r.sweep
 	var rows []*packedjob.Row
-	stamps := map[uint64]time.Time{}
 	for _, m := range page {
-		row := parseRow(m)
+		row := parseRow(m, r.store)
 		switch {
 		case m.Seq < s.floor:
 			finished = append(finished, m.Seq)
@@ -152,7 +160,6 @@ func (r *relay) sendPage(ctx context.Context, page []read.Message) (finished []u
 			s.left++
 		default:
 			rows = append(rows, row)
-			stamps[m.Seq] = m.Time
 		}
 	}
 
@@ -166,7 +173,7 @@ func (r *relay) sendPage(ctx context.Context, page []read.Message) (finished []u
 			case row.Err == nil:
 				finished = append(finished, seq)
 			case packedjob.IsUnsendable(row.Err):
-				r.setAside(row, stamps[seq])
+				r.setAside(row)
 			default:
 				return false
 			}
@@ -224,11 +231,34 @@ func (r *relay) deleteRows(ctx context.Context, seqs []uint64) error {
 }
 
 // setAside makes this node skip a row, which stays in the store.
-func (r *relay) setAside(row *packedjob.Row, stored time.Time) {
-	r.unsendable[uint64(row.ID)] = stored
+func (r *relay) setAside(row *packedjob.Row) {
+	r.unsendable[uint64(row.ID)] = row.Time
 	r.failure.Record(row.Err, time.Now())
 	r.log.Error("a committed message can never be sent; it stays in the state store until you remove it with `nats stream rmm`",
 		"stream", r.stream, "seq", row.ID, "subject", row.Subject, "bytes", len(row.Data), "err", row.Err, risk.Attr())
+}
+
+// recordReading takes the time of the next row of the sweep, which is zero if there is none.
+func (r *relay) recordReading(next time.Time) {
+	s := r.sweep
+	if s.left == 0 {
+		s.oldest = next
+	}
+
+	reading := &vitals.OutboxReading{At: time.Now()}
+	if !s.oldest.IsZero() {
+		reading.Age = max(clock.Of(r.nc).Since(s.oldest), 0)
+	}
+	r.reading.Store(reading)
+}
+
+// report tells the status why rows stay. The status finds the rows by itself, unless its NATS user may not read the store. A
+// node that has not relayed lately has nothing to report.
+func (r *relay) report(now time.Time) (_ vitals.OutboxReport, ok bool) {
+	report, ok := r.reading.Load().Report(now)
+	report.LastError = r.failure.Describe(now)
+	report.Database = wire.OutboxName(r.store)
+	return report, ok
 }
 
 // reportFailure records err for the finding about a stuck outbox, and logs it at most once per WarnInterval.

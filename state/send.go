@@ -35,12 +35,14 @@ const operationSend = "SEND"
 // Any stored write counts as a change: Update writes even an equal value, and [TTL] renews one. A function that finds the
 // receipt of an earlier attempt must therefore return an error, and not nil.
 //
-// One of the nodes that have opened the store relays the messages, normally within a few milliseconds of the commit. Until
-// then, [jobs.Get] does not find the job. If no such node is running, they wait for the next [Open].
+// One of the nodes that have opened the store relays the messages, and the call waits for that, normally a few milliseconds.
+// Afterwards, every node can look up, signal and cancel them, and the process can close its node. If relaying takes longer than
+// a second, or ctx ends, the call returns nil anyway and the relay continues. If no node that has opened the store is left, the
+// messages wait for the next [Open], and "catga status" reports that as outbox_stuck.
 //
 // Delivery is at least once, with the ID that Pack has assigned, so pack a message anew for each change. Messages with the same
-// [cluster.Key], [cluster.Topic] or [cluster.OrderingKey] keep the order of their commits. A destination that is full delays
-// only its own messages, and "catga status" reports that as outbox_stuck.
+// [cluster.Key], [cluster.Topic] or [cluster.OrderingKey] keep the order of their commits. A repeat never replaces a newer
+// delayed message, nor revives one that was canceled. A destination that is full delays only its own messages.
 //
 // With Send, even a call for one key is a transaction, and has these errors:
 //
@@ -88,7 +90,8 @@ func (b *bucket) newRows(messages []cluster.Packed) []*nats.Msg {
 }
 
 // parseRow is the inverse of newRows. Sending a corrupt row fails.
-func parseRow(m read.Message) *packedjob.Row {
+func parseRow(m read.Message, store string) *packedjob.Row {
 	subject, data, _ := bytes.Cut(m.Data, []byte("\n"))
-	return &packedjob.Row{ID: int64(m.Seq), Subject: string(subject), Data: data}
+	identity := wire.Row{Outbox: wire.OutboxName(store), ID: int64(m.Seq), Time: m.Time}
+	return &packedjob.Row{Row: identity, Subject: string(subject), Data: data}
 }

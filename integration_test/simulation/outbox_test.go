@@ -88,17 +88,14 @@ func (w *world) relayJob(ctx context.Context, p *process, op program.Op) {
 // relayPage retries the rows that fail for a few minutes, and reports whether it has sent all of them.
 func (w *world) relayPage(op program.Op, rows []*packedjob.Row) bool {
 	send := func(rows []*packedjob.Row) {
-		err := w.sendRows(op, rows)
-		for _, r := range rows {
-			r.Err = err
-		}
+		packedjob.SendRows(rows, func(messages []cluster.Packed) ([]error, error) { return nil, w.sendPacked(op, messages) })
 	}
 	for deadline := now() + 5*minute; now() < deadline; sleep(second) {
 		for _, r := range rows {
 			r.Err = nil
 		}
 		packedjob.SendBySubject(packedjob.ApplyCancels(rows, send), send)
-		rows = slices.DeleteFunc(rows, func(r *packedjob.Row) bool { return r.Err == nil })
+		rows = slices.DeleteFunc(slices.Clone(rows), func(r *packedjob.Row) bool { return r.Err == nil })
 		if len(rows) == 0 {
 			return true
 		}
@@ -106,17 +103,13 @@ func (w *world) relayPage(op program.Op, rows []*packedjob.Row) bool {
 	return false
 }
 
-func (w *world) sendRows(op program.Op, rows []*packedjob.Row) error {
+func (w *world) sendPacked(op program.Op, messages []cluster.Packed) error {
 	p := cmp.Or(w.findLive(op.Node), w.findLive(observer))
 	if p == nil {
 		return errCrashed
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	var messages []cluster.Packed
-	for _, r := range rows {
-		messages = append(messages, cluster.Packed{Subject: r.Subject, Data: r.Data})
-	}
 	return w.recordCall(p, &call{Op: op}, func() error { return jobs.SendPacked(ctx, p.node, messages) })
 }
 

@@ -18,7 +18,7 @@ type OutboxReport struct {
 	HasRead   bool          `json:",omitempty"`
 	SinceRead time.Duration `json:",omitempty"` // since the last successful read or, without one, the first attempt
 	Oldest    time.Duration `json:",omitempty"` // the age of the oldest row
-	Stalled   time.Duration `json:",omitempty"` // for how long that row has been the oldest
+	Stalled   time.Duration `json:",omitempty"` // for how long that row has been the oldest; in a store, its age
 	LastError string        `json:",omitempty"` // a recent error of the relay or the read; it can hold customer data
 }
 
@@ -29,6 +29,21 @@ type Outbox struct {
 	Oldest     time.Duration // the age of the oldest row
 	Stalled    time.Duration // for how long that row has been the oldest, or no node could read the outbox
 	LastError  string
+	HasNoRelay bool // No member reports that it relays the rows of the store.
+}
+
+// AddStoreOutboxes adds what the state stores themselves show: the age of the oldest row, or 0 if there is none, by the name
+// of the outbox. A store that has neither a row nor a relay may never have used its outbox.
+func (s *Symptoms) AddStoreOutboxes(ages map[string]time.Duration) {
+	for name, age := range ages {
+		reported, hasRelay := s.Outboxes[name]
+		if age == 0 && !hasRelay {
+			continue
+		}
+		s.Outboxes[name] = Outbox{
+			IsStore: true, IsReadable: true, Oldest: age, Stalled: age, LastError: reported.LastError, HasNoRelay: !hasRelay,
+		}
+	}
 }
 
 // judgeOutboxes returns the outboxes by the name of their database.

@@ -68,7 +68,7 @@ func parseOrderingKey(data []byte) string {
 
 // Row is a committed row of an outbox.
 type Row struct {
-	ID      int64
+	wire.Row
 	Subject string
 	Data    []byte
 	Err     error // why the row has to stay in the outbox

@@ -1,6 +1,7 @@
 package packedjob
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"slices"
@@ -34,12 +35,23 @@ type packed interface {
 	}
 }
 
+// addIdentity returns the data of a plain message with the field "row", which keeps a repeat from replacing a newer delayed
+// message. A job needs none, because its record serves that purpose.
+func (r *Row) addIdentity() []byte {
+	if !bytes.HasPrefix(r.Data, []byte(`{"to":`)) {
+		return r.Data
+	}
+
+	identity, _ := json.Marshal(r.Row) // These types cannot fail.
+	return slices.Concat([]byte(`{"row":`), identity, []byte(","), r.Data[1:])
+}
+
 // SendRows sends rows in order, and records the error of each. sendPacked returns the result of jobs.SendPacked, and the
 // errors of the messages if that is a BatchError.
 func SendRows[P packed](rows []*Row, sendPacked func([]P) (each []error, err error)) {
 	messages := make([]P, len(rows))
 	for i, r := range rows {
-		messages[i] = P{Subject: r.Subject, Data: r.Data}
+		messages[i] = P{Subject: r.Subject, Data: r.addIdentity()}
 	}
 
 	each, err := sendPacked(messages)
