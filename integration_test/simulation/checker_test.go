@@ -25,7 +25,8 @@ func listRules() []rule {
 	return slices.Concat(deliveryRules, retryRules, jobRules, workflowRules, selectionRules, recoveryRules, limitRules, shareRules,
 		operatorRules, eventRules, scheduleRules, progressRules, advanceRules, monitoringRules, incidentRules, replicaRules, backupRules,
 		backlogRules, membershipRules, retirementRules, callRules, lockRules, logRules, endingRules, cartRules, rerunRules,
-		outboxRules, ownerRules, presenceRules, rushRules, revivalRules, churnRules, transactionRules, expiryRules,
+		outboxRules, repeatedRowRules,
+		ownerRules, presenceRules, rushRules, revivalRules, churnRules, transactionRules, expiryRules,
 		stateSendRules, fallingDueRules)
 }
 

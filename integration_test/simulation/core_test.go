@@ -34,6 +34,9 @@ type coreHistory struct {
 
 	relayed    []relayedJob
 	packedRuns []string // the IDs of the jobs
+
+	repeatedRows []repeatedRow
+	reminders    []reminder // those that were handled
 }
 
 // registerCore adds the handler for calls and the campaign of a member.
@@ -52,6 +55,9 @@ func (w *world) registerCore(p *process) {
 	w.registerReruns(p)
 	if w.Does(program.Relay) || w.SendsWithState() {
 		w.registerPacked(p)
+	}
+	if w.Does(program.RepeatRow) {
+		w.registerReminders(p)
 	}
 	if w.SendsWithState() {
 		w.registerStatements(p)
@@ -103,6 +109,8 @@ func (w *world) performCore(ctx context.Context, p *process, op program.Op) {
 		sleep(op.For) // The cluster is not at rest until then.
 	case program.Relay:
 		w.relayJob(ctx, p, op)
+	case program.RepeatRow:
+		w.repeatRow(ctx, p, op)
 	case program.Retire:
 		w.retireMember(p, op)
 	case program.Resign:

@@ -1,8 +1,11 @@
 package main
 
-const stateSendFeatures = "only,send,any,nodes,latency,transactions,state-send"
+const (
+	stateSendFeatures   = "only,send,any,nodes,latency,transactions,state-send"
+	repeatedRowFeatures = "only,send,any,repeated-row"
+)
 
-// outboxBugs lose the rows of an outbox, or break their order.
+// outboxBugs lose the rows of an outbox, break their order, or let a repeat take effect.
 var outboxBugs = []bug{
 	{
 		name: "cancel-overtakes-start", feature: "outbox", features: "only,send,any,outbox",
@@ -23,5 +26,15 @@ var outboxBugs = []bug{
 		name: "relay-reverses-a-page", feature: "state-send", features: stateSendFeatures,
 		under: "state", function: "relay.sendPage",
 		new: "if $on { slices.Reverse(page) }",
+	},
+	{
+		name: "repeated-row-is-new", feature: "repeated-row", features: repeatedRowFeatures,
+		under: "routing/internal/msgstore", function: "Packed.Unpack",
+		new: "if $on { return p.Message }",
+	},
+	{
+		name: "cancel-leaves-no-receipt", feature: "repeated-row", features: repeatedRowFeatures,
+		under: "routing/internal/msgstore", function: "Store.storeReceiptsOf",
+		new: "if $on { return nil }",
 	},
 }

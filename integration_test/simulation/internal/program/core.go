@@ -45,7 +45,7 @@ func listCoreChances() map[string]int {
 		useMembership: 20, useCalls: 30, useLocks: 30, useState: 25, useTopics: 25, useSelectors: 25, string(List): 15,
 		useCarts: 25, string(Retire): 20, string(Replace): 20, string(RunOnStart): 10, useOutbox: 20,
 		useSpread: 30, useAssign: 40, useReadiness: 20, useSessions: 20, useTransactions: 20, useTTL: 20,
-		useStateSend: 70,
+		useStateSend: 70, useRepeatedRow: 20,
 	}
 }
 
@@ -54,7 +54,7 @@ func (v Verb) IsCore() bool {
 	return slices.Contains([]Verb{
 		Relabel, JoinTwin, Retire, Call, Gather, Lock, Resign, Update, Decline, Post, ReadTopic, PushOrStart, CancelCart,
 		WeighKinds, WeighLanes, FillPool, PauseLane, Burst, Rush,
-		Replace, CancelInvoice, RunOnStart, Relay, GetValue, Transact, Scan, Renew, GetSession,
+		Replace, CancelInvoice, RunOnStart, Relay, RepeatRow, GetValue, Transact, Scan, Renew, GetSession,
 		SetTasks, AssignTasks, FailTask, FailReady, FailAllReady, OpenSession,
 	}, v)
 }
