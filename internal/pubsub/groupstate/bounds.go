@@ -22,7 +22,7 @@ type Bounds struct {
 	// Evicts reports that only limits remove messages. A work queue also removes those that any consumer has handled.
 	Evicts bool
 
-	info *jetstream.StreamInfo
+	Info *jetstream.StreamInfo
 }
 
 // Bounds reads the bounds of the stream that r reads.
@@ -40,7 +40,7 @@ func (s Store) Bounds(ctx context.Context, r wire.Reader) (Bounds, error) {
 func boundsOf(i *jetstream.StreamInfo) Bounds {
 	b := Bounds{
 		Origin: max(i.Config.FirstSeq, 1) - 1, Gone: max(i.State.FirstSeq, 1) - 1, Last: i.State.LastSeq,
-		Evicts: i.Config.Retention == jetstream.LimitsPolicy, info: i,
+		Evicts: i.Config.Retention == jetstream.LimitsPolicy, Info: i,
 	}
 	// A stream may forget the timestamp of an event that it has removed, but that event can never be read again.
 	if !i.State.LastTime.IsZero() {
@@ -60,23 +60,31 @@ func (b Bounds) RemovedAfter(seq uint64) int {
 // RiskThreshold is the [Retention.Used] from which on a subscription is at risk of losing events.
 const RiskThreshold = 0.5
 
-// Retention says how close an event is to being removed.
+// UsableShare is the share of the stream of events from which on history is removed, and publishers may have to wait.
+const UsableShare = 7.0 / 8
+
+// Retention says how close an event is to being removed or, if it is held, to stopping its publishers.
 type Retention struct {
 	Expires  time.Time // when its age removes it; zero without an age limit
-	Headroom int64     // how many bytes can be published until they displace it; -1 without a limit
+	Headroom int64     // how many bytes can be published until they fill the stream behind it; -1 without a limit
 	Used     float64   // the fraction of the nearest limit that it has used up, from 0 to 1
 }
 
 // RetentionOf returns the retention of a stored event. It assumes that all events have the average size.
 func (b Bounds) RetentionOf(seq uint64, stored time.Time) Retention {
-	config, state, r := b.info.Config, b.info.State, Retention{Headroom: -1}
+	config, state, r := b.Info.Config, b.Info.State, Retention{Headroom: -1}
 	if config.MaxAge > 0 {
 		r.Expires = stored.Add(config.MaxAge)
-		r.Used = float64(b.info.TimeStamp.Sub(stored)) / float64(config.MaxAge)
+		r.Used = float64(b.Info.TimeStamp.Sub(stored)) / float64(config.MaxAge)
 	}
-	if config.Discard == jetstream.DiscardOld && state.Msgs > 0 && seq <= b.Last {
+	_, layout, _ := wire.ParseStream(config.Name)
+	isTrimmed := layout.Stream == wire.Events
+	if (isTrimmed || config.Discard == jetstream.DiscardOld) && state.Msgs > 0 && seq <= b.Last {
 		size := float64(state.Bytes) / float64(state.Msgs)
-		capacity := float64(provision.ExpectedLimit(b.info))
+		capacity := float64(config.MaxBytes)
+		if isTrimmed {
+			capacity = float64(provision.NominalLimit(config.MaxBytes, config.Metadata)) * UsableShare
+		}
 		if byCount := float64(config.MaxMsgs) * size; byCount > 0 && (capacity <= 0 || byCount < capacity) {
 			capacity = byCount
 		}

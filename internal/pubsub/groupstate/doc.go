@@ -3,6 +3,7 @@
 //
 //	position.go     Which events has a subscription handled?
 //	exclude.go      Which dropped events and replayed dead letters does it pass over?
+//	hold.go         Which events does it keep in a full stream?
 //	checkpoint.go   How are the positions of a group stored and changed?
 //	bounds.go       Which events does a stream retain, and for how much longer?
 //	seek.go         How is a group rewound, skipped forward or unsubscribed?

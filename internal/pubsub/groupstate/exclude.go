@@ -75,12 +75,14 @@ func (p *Position) Repeat(seq uint64, b Bounds) {
 	pass := Pass{Done: first - 1, From: seq, Last: b.Last, Newest: b.Newest}
 	p.Passes = append(p.Passes[max(len(p.Passes)-maxPasses+1, 0):], pass)
 	p.Start = min(p.Start, seq)
+	p.Reopened = max(p.Reopened, first-1)
 	p.Rewind(seq)
 }
 
 // Inherit gives p what its predecessor knows beyond the marks, as far as that concerns events that p has not passed.
 func (p *Position) Inherit(predecessor *Position) {
 	p.Start = predecessor.Start
+	p.Reopened = predecessor.Reopened
 	if len(predecessor.Gaps)+len(predecessor.Passes) == 0 {
 		return
 	}

@@ -80,7 +80,7 @@ func (s Store) seek(
 
 // firstSeqAt returns the sequence of the first event that was stored at or after t, or that of the next event.
 func (s Store) firstSeqAt(ctx context.Context, r wire.Reader, b Bounds, t time.Time) (uint64, error) {
-	switch state := b.info.State; { // The server would overflow on times that are centuries away.
+	switch state := b.Info.State; { // The server would overflow on times that are centuries away.
 	case state.Msgs == 0 || t.After(state.LastTime):
 		return b.Last + 1, nil
 	case !t.After(state.FirstTime):
