@@ -31,10 +31,11 @@ type SubscriptionOverview struct {
 	Oldest time.Time
 	// Expires is when the age limit of the stream removes that event. It is zero without a lag or an age limit.
 	Expires time.Time
-	// HeadroomBytes estimates how many bytes can be published until the size limit removes that event. It is -1 without a
-	// lag or a size limit.
+	// HeadroomBytes estimates how many bytes can be published until the stream is full behind that event. Publishers then
+	// wait, unless the subscription has had no node for an hour or reads a foreign stream: in those cases, the event is
+	// lost. It is -1 without a lag or a size limit.
 	HeadroomBytes int64
-	// RetentionUsed is the fraction of the nearer limit that this event has used up, from 0 to 1. At 1, it is lost.
+	// RetentionUsed is the fraction of the nearer limit that this event has used up, from 0 to 1.
 	RetentionUsed float64
 	// Lost is the number of events that were removed before they were handled, since the subscription began. The kind
 	// of an event that was never read is unknown, so Lost is an upper bound if the stream has other kinds too.

@@ -54,6 +54,14 @@ func describeRetentionRisk(s *State, sub cluster.SubscriptionOverview) Finding {
 	if sub.RetentionUsed >= criticalRetention {
 		f.Level = "bad"
 	}
+	if holdsEvents := sub.Stream == "" && sub.Nodes > 0; holdsEvents && !isLimitedByAge(sub, s.Time) {
+		f.Title = sub.Kind + " is filling the stream of events"
+		f.Detail = fmt.Sprintf("It lags by %s. After about %.1f MiB of new events, its publishers have to wait, and get ErrFull "+
+			"unless it makes progress. Let the group catch up, or enlarge the stream.",
+			formatCount(sub.Lag, "event"), float64(sub.HeadroomBytes)/(1<<20))
+		return f
+	}
+
 	when := fmt.Sprintf("after about %.1f MiB of new events", float64(sub.HeadroomBytes)/(1<<20))
 	if isLimitedByAge(sub, s.Time) {
 		when = "in " + formatDuration(max(sub.Expires.Sub(s.Time), 0))

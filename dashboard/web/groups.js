@@ -54,15 +54,17 @@ function subscriptions(doc, list, href) {
 
 function status(s, pausedInCluster, kind) {
   if (s.error) return ["bad", "unreadable"];
-  if (s.retention_used >= 1) return ["bad", "losing events"];
-  if (s.at_risk) return ["warn", "at risk of losing events"];
+  if (s.retention_used >= 1) return ["bad", atLimit(s)];
+  if (s.at_risk) return ["warn", "far behind"];
   if (!s.nodes) return ["warn", "down"];
   return s.paused || pausedInCluster ? ["paused", "paused"] : kind?.retrying > 0 ? ["warn", "has stuck events"] : ["online"];
 }
 
+const atLimit = s => s.stream || !s.nodes ? "losing events" : "stream is full";
+
 function retention(s) {
   if (s.error) return html`<span class="problem" title=${s.error}>${s.error}</span>`;
-  const limits = s.retention_used >= 1 ? "losing events" : (s.expires || s.headroom_bytes >= 0) && ["loses events ", s.expires && until(s.expires),
+  const limits = s.retention_used >= 1 ? atLimit(s) : (s.expires || s.headroom_bytes >= 0) && ["used up ", s.expires && until(s.expires),
     s.headroom_bytes >= 0 && `${s.expires ? " or " : ""}after ${bytes(s.headroom_bytes)} more`];
   return s.lag > 0 && html`<span class="usage">${meter(s.retention_used, s.at_risk)}<span class=${s.at_risk ? "late" : "dim"}>${limits}</span></span>`;
 }

@@ -15,9 +15,11 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
+const eventAge = 24 * time.Hour
+
 // newShop returns a publisher whose stream of events holds about 100 results of large.
 func newShop(t *testing.T, c *clustertest.Cluster) *cluster.Node {
-	limits := map[string]cluster.StreamLimits{"events": {MaxBytes: 1 << 20, MaxAge: time.Hour}}
+	limits := map[string]cluster.StreamLimits{"events": {MaxBytes: 1 << 20, MaxAge: eventAge}}
 	shop := c.Join(cluster.Config{Node: "shop-1", Streams: limits}, nil)
 	check(t, shop.Publish(t.Context(), paid{}))
 	return shop
@@ -28,52 +30,56 @@ func large(n int) []cluster.Message {
 }
 
 func TestAGroupThatIsDownIsWarnedAndItsLossCounted(t *testing.T) {
-	natstest.Scenario(t)
-	t.Parallel()
-	const kind = "billing.on.order.placed"
-	c := clustertest.New(t)
-	shop := newShop(t, c)
-	check(t, c.Node("billing-1", on[placed]("billing")).Leave(t.Context()))
-	check(t, shop.SendBatch(t.Context(), cluster.Subscribers(), large(20)))
-	if s := subscription(t, shop, kind); s.Lag != 20 || s.AtRisk() || s.Expires.Sub(s.Oldest) != time.Hour || s.HeadroomBytes < 700<<10 {
-		t.Errorf("with a small lag: %+v", s)
-	}
-	check(t, shop.SendBatch(t.Context(), cluster.Subscribers(), large(50)))
-	if s := subscription(t, shop, kind); s.Lag != 70 || !s.AtRisk() || s.Lost != 0 {
-		t.Errorf("before the loss: %+v", s)
-	}
-	check(t, shop.SendBatch(t.Context(), cluster.Subscribers(), large(80)))
-	down := subscription(t, shop, kind)
-	if down.Lost == 0 || down.Lag+down.Lost != 150 {
-		t.Errorf("after the loss: %+v", down)
-	}
-	c.Node("billing-1", on[placed]("billing"))
-	c.Settle()
-	up, handled := subscription(t, shop, kind), len(clustertest.Handled[placed](c))
-	if up.Lost != down.Lost || up.Lag != 0 || up.AtRisk() || up.LostAt.IsZero() || handled != down.Lag {
-		t.Errorf("after handling %d events: %+v", handled, up)
-	}
-	if !strings.Contains(c.History(), "events were removed") {
-		t.Error("the loss was not logged")
-	}
+	natstest.Heavy(t)
+	clustertest.FakeTime(t, func(t *testing.T) {
+		const kind = "billing.on.order.placed"
+		c := clustertest.New(t)
+		shop := newShop(t, c)
+		check(t, c.Node("billing-1", on[placed]("billing")).Leave(t.Context()))
+		check(t, shop.SendBatch(t.Context(), cluster.Subscribers(), large(20)))
+		s := subscription(t, shop, kind)
+		if s.Lag != 20 || s.AtRisk() || s.Expires.Sub(s.Oldest) != eventAge || s.HeadroomBytes < 600<<10 {
+			t.Errorf("with a small lag: %+v", s)
+		}
+		check(t, shop.SendBatch(t.Context(), cluster.Subscribers(), large(50)))
+		if s := subscription(t, shop, kind); s.Lag != 70 || !s.AtRisk() || s.Lost != 0 {
+			t.Errorf("before the loss: %+v", s)
+		}
+
+		time.Sleep(61 * time.Minute) // Until then, the group holds its events.
+		check(t, shop.SendBatch(t.Context(), cluster.Subscribers(), large(80)))
+		down := subscription(t, shop, kind)
+		if down.Lost == 0 || down.Lag+down.Lost != 150 {
+			t.Errorf("after the loss: %+v", down)
+		}
+		c.Node("billing-1", on[placed]("billing"))
+		c.Settle()
+		up, handled := subscription(t, shop, kind), len(clustertest.Handled[placed](c))
+		if up.Lost != down.Lost || up.Lag != 0 || up.AtRisk() || up.LostAt.IsZero() || handled != down.Lag {
+			t.Errorf("after handling %d events: %+v", handled, up)
+		}
+		if !strings.Contains(c.History(), "events were removed") {
+			t.Error("the loss was not logged")
+		}
+	})
 }
 
+// Age remains the way to let old events go.
 func TestAStuckKeyIsWarnedAndItsLossCounted(t *testing.T) {
 	natstest.Heavy(t)
 	clustertest.FakeTime(t, func(t *testing.T) {
 		c := clustertest.New(t)
-		shop := newShop(t, c)
+		limits := map[string]cluster.StreamLimits{"events": {MaxAge: 2 * time.Minute}}
+		shop := c.Join(cluster.Config{Node: "shop-1", Streams: limits}, nil)
+		check(t, shop.Publish(t.Context(), paid{}))
 		c.Node("billing-1", func(n *cluster.Node) {
-			cluster.Subscribe(n, "billing", func(_ context.Context, m *cluster.Msg[placed]) error {
-				if m.Key == "stuck" {
-					return cluster.RetryAfter(time.Hour, errors.New("broken"))
-				}
-				return nil
+			cluster.Subscribe(n, "billing", func(context.Context, *cluster.Msg[placed]) error {
+				return cluster.RetryAfter(time.Hour, errors.New("broken"))
 			})
 		})
 		check(t, shop.SendBatch(t.Context(), cluster.Subscribers(), large(5), cluster.OrderingKey("stuck")))
-		for _, text := range []string{"will lose events", "events=5"} {
-			check(t, shop.SendBatch(t.Context(), cluster.Subscribers(), large(60)))
+		for _, text := range []string{"lose events to retention", "events=5"} {
+			time.Sleep(time.Minute) // This is half of the retention.
 			natstest.Eventually(t, "the log has "+text, func() bool { return strings.Contains(c.History(), text) })
 		}
 		if c.Settle(); subscription(t, shop, "billing.on.order.placed").Lost != 5 {

@@ -21,6 +21,7 @@ var unconfirmedUsers = map[string]string{
 	"capacity.diagnosis.request":          "it explains why no answer can be confirmed",
 	"clock.Sync":                          "it uses only the timestamp of the answer",
 	"dashboard.Inspector.readStream":      "it reads sizes for a warning, and package capacity confirms the stream",
+	"eventspace.Gate.peek":                "it estimates free space for a write, and a removal follows a confirmed reading",
 	"jobs.poller.pollBatch":               "it polls",
 	"jobsearch.Search.openWindow":         "the records are read where the index is missing",
 	"jobstore.Store.hasOutlivedRetention": "it uses only the timestamp of the answer",

@@ -18,6 +18,12 @@ func checkConfig(have, want jetstream.StreamConfig) error {
 		return err
 	}
 
+	// Catga protects events with either policy, and an operator chooses when to switch: see Upgrade.
+	if _, layout, _ := wire.ParseStream(want.Name); layout.Stream == wire.Events {
+		have.Discard = jetstream.DiscardOld
+		want.Discard = jetstream.DiscardOld
+	}
+
 	var wrong, flags []string
 	recreate := false
 	check := func(ok bool, setting string, have, want any, flag string) {

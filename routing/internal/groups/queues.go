@@ -37,6 +37,8 @@ type line struct {
 	entries             []entry
 	groupstate.Attempts                  // of the first entry
 	failure             *waiting.Failure // of the first entry; nil until it fails in this term
+	mayEnd              bool             // the last attempt at the first entry has failed, and its retries are limited
+	blocksStream        bool             // the next attempt at the first entry is its last
 }
 
 // keyID identifies a key within a group. An event without a key is the only event of a key of its subscription.
@@ -86,6 +88,8 @@ type subscription struct {
 	size     int    // unfinished events
 	retrying int    // keys in queues.delayed
 	skipped  int    // events that were skipped while they were running, and still are
+	// isHealthy reports that the latest first attempt at an event has succeeded. That tells a bad event from an outage.
+	isHealthy bool
 
 	lost    int
 	lostAt  int64

@@ -281,13 +281,17 @@ func (d *dispatcher) handleBounds(b groupstate.Bounds) error {
 	for s, e := range d.oldest() {
 		r := b.RetentionOf(e.seq, time.Unix(0, e.stored))
 		if r.Used >= groupstate.RiskThreshold && d.mayLog("risk", s.kind) {
-			d.Store.Log.Warn("a consumer group is far behind and will lose events to retention: "+
+			d.Store.Log.Warn("a consumer group is far behind, and will stop publishers or lose events to retention: "+
 				"fix or scale its handlers, or raise the limits of the stream",
 				"kind", s.kind, "stream", d.stored.StreamOf(d.reader), "age", d.clock.Since(time.Unix(0, e.stored)),
 				"headroom_bytes", r.Headroom, risk.Attr())
 		}
 	}
 	d.warnOfStalls()
+	if d.foreign == nil {
+		d.renewHold()
+		d.startFreeingSpace(b)
+	}
 	return nil
 }
 

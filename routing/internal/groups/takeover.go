@@ -66,6 +66,7 @@ func (d *dispatcher) takeOver() error {
 	for _, kind := range slices.Sorted(maps.Keys(c.Positions)) {
 		p := c.Positions[kind]
 		if p.Active = len(d.view.Handlers(kind)) > 0; p.Active {
+			p.HoldsUntil = d.holdsUntil()
 			if err := d.activate(kind, p); err != nil {
 				return err
 			}
@@ -196,6 +197,7 @@ func (d *dispatcher) undoRollback(p *groupstate.Position) error {
 			"group", d.reader, "pattern", p.Pattern, risk.Attr())
 	}
 	p.Rewind(d.bounds.Last + 1)
+	p.Reopened = min(p.Reopened, d.bounds.Last)
 	if _, foreign := d.reader.Split(); foreign != "" || d.bounds.Newest <= p.Newest {
 		return nil // A consumer delivers new messages regardless of the position.
 	}
@@ -204,6 +206,7 @@ func (d *dispatcher) undoRollback(p *groupstate.Position) error {
 	})
 	if ok && m.Time.UnixNano() > p.Newest {
 		p.Rewind(m.Seq)
+		p.Reopened = min(p.Reopened, m.Seq-1)
 	}
 	return err
 }

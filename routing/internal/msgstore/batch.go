@@ -61,7 +61,7 @@ func (s *Store) sendAll(ctx context.Context, ms []Message, needsOrder func(Messa
 	reserved := 0
 	for i, m := range ms {
 		out[i], errs[i] = s.encodeMessage(ctx, m)
-		if errs[i] == nil {
+		if errs[i] == nil && !s.isEvent(out[i]) { // See admitParts.
 			var done func()
 			if done, errs[i] = s.Admit(ctx, out[i]); errs[i] == nil {
 				defer done()
@@ -147,8 +147,12 @@ func (s *Store) writerOf(subject string) *write.GroupCommit {
 
 // storeEach stores messages of one stream. Those without an ack, for example after a lost connection, are published again.
 func (s *Store) storeEach(ctx context.Context, b batch) {
-	for begin, end := range write.SplitBatch(b.ms) {
-		ms, errs := b.ms[begin:end], b.errs[begin:end]
+	for part := range s.admitParts(ctx, b) {
+		ms, errs := part.ms, part.errs
+		if *errs[0] != nil {
+			continue
+		}
+
 		waiting, stop := s.resender.Watch(ctx, ms[0].Subject)
 		attempts := s.writerOf(ms[0].Subject).WriteAll(waiting, s.JS, ms)
 		stop()
@@ -174,11 +178,18 @@ func (s *Store) storeEach(ctx context.Context, b batch) {
 
 // storeInOrder stores messages with the same key or topic in order. After one fails, the remaining ones are not sent.
 func (s *Store) storeInOrder(ctx context.Context, b batch) {
+	if len(b.ms) == 0 {
+		return
+	}
+
+	skipped := outcome.NotDelivered(errors.New("an earlier message with the same key or topic failed"))
 	hasFailed := false
-	for begin, end := range write.SplitBatch(b.ms) {
-		ms, errs := b.ms[begin:end], b.errs[begin:end]
+	unsent := b.errs
+	for part := range s.admitParts(ctx, b) {
+		ms, errs := part.ms, part.errs
+		unsent = unsent[len(errs):]
 		var together write.Attempt
-		if !hasFailed && !slices.ContainsFunc(errs, func(err *error) bool { return *err != nil }) {
+		if !slices.ContainsFunc(errs, func(err *error) bool { return *err != nil }) {
 			together = write.AllOrNone(ctx, s.JS, ms)
 		}
 		if together.Seq != 0 {
@@ -189,11 +200,18 @@ func (s *Store) storeInOrder(ctx context.Context, b batch) {
 			case hasFailed && together.Lost() != nil:
 				*err = outcome.Unknown(together.Lost())
 			case hasFailed:
-				*err = outcome.NotDelivered(errors.New("an earlier message with the same key or topic failed"))
+				*err = skipped
 			case *err == nil:
 				*err = s.putAfterFailure(ctx, ms[i], together.Lost())
 			}
 			hasFailed = *err != nil && !errors.Is(*err, outcome.ErrDuplicate)
 		}
+		if hasFailed {
+			break
+		}
+	}
+
+	for _, err := range unsent {
+		*err = skipped
 	}
 }

@@ -22,7 +22,7 @@
 //   - Which streams exist, and with which settings? streams.go. Package internal/wire names their subjects and headers.
 //   - How is a stored message parsed and copied? entry.go, and key.go for keyed messages.
 //   - Which mailboxes and work queues hold messages? contents.go.
-//   - How are events stored? event.go.
+//   - How are events stored? event.go. Package eventspace decides what happens when their stream is full.
 //   - When are broadcasts purged? broadcast.go.
 //   - What does a dead letter contain, and how is it replayed? deadletter.go.
 package msgstore

@@ -25,7 +25,7 @@ func (s *Store) Stream(name string) string { return s.names.Stream(wire.Stream(n
 // nothing. Package queue purges acknowledged messages, and broadcast.go purges FANOUT. Interest retention would not do
 // for FANOUT: when a server fails, it removes broadcasts that some nodes have not received. Mailboxes have their own
 // stream, so that the messages for a dead node cannot block other work.
-func (s *Store) streamConfigs() []jetstream.StreamConfig {
+func (s *Store) streamConfigs(ctx context.Context) []jetstream.StreamConfig {
 	configs := []jetstream.StreamConfig{
 		provision.Config(s.names, wire.Work, jetstream.StreamConfig{
 			Discard: jetstream.DiscardNew, AllowAtomicPublish: true, Metadata: s.Naming.Metadata(),
@@ -52,14 +52,14 @@ func (s *Store) streamConfigs() []jetstream.StreamConfig {
 		c.AllowDirect = true
 	}
 	if s.usesEvents.Load() {
-		configs = append(configs, s.eventsConfig())
+		configs = append(configs, s.eventsConfig(ctx))
 	}
 	return append(append(configs, s.laneStreams()...), s.Topics.Stream()...)
 }
 
 // Provision creates missing streams and validates the existing ones.
 func (s *Store) Provision(ctx context.Context) error {
-	return provision.Ensure(ctx, s.NC, s.Streams, s.streamConfigs()...)
+	return provision.Ensure(ctx, s.NC, s.Streams, s.streamConfigs(ctx)...)
 }
 
 // Purge removes the messages on subject with a sequence below seq, or all of them if seq is 0. It returns the number of
