@@ -20,23 +20,7 @@ const unlimited = "unlimited"
 func newStreams(t *target) *cobra.Command {
 	c := withDefaultSubcommand(newStreamsLs(t), "streams", "Show and change the sizes and retention of streams")
 	c.Example = "  catga streams\n  catga streams set work --max-bytes 8GiB\n  catga streams set dead --max-age 90d"
-	c.AddCommand(newStreamsSet(t), &cobra.Command{
-		Use: "upgrade", Short: "Enable the JetStream features that streams and state stores lack", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return t.withObserver(c.Context(), func(n *cluster.Node) error {
-				changed, err := n.Streams().Upgrade(c.Context())
-				switch {
-				case t.json:
-					return errors.Join(newPrinter(c.OutOrStdout()).printJSON(append([]string{}, changed...)), err)
-				case len(changed) > 0:
-					return errors.Join(t.printSuccess(c, "Upgraded %s.", strings.Join(changed, ", ")), err)
-				case err != nil:
-					return err
-				}
-				return t.printSuccess(c, "All streams are up to date, except any state stores that this NATS user may not change.")
-			})
-		},
-	})
+	c.AddCommand(newStreamsSet(t), newStreamsUpgrade(t))
 	return c
 }
 
