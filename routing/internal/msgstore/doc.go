@@ -23,6 +23,6 @@
 //   - How is a stored message parsed and copied? entry.go, and key.go for keyed messages.
 //   - Which mailboxes and work queues hold messages? contents.go.
 //   - How are events stored? event.go. Package eventspace decides what happens when their stream is full.
-//   - When are broadcasts purged? broadcast.go.
+//   - When are broadcasts purged? broadcast.go. Which handled messages does a purge spare? sparing.go.
 //   - What does a dead letter contain, and how is it replayed? deadletter.go.
 package msgstore

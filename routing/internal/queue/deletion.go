@@ -131,6 +131,15 @@ func expiresSoon(info *jetstream.ConsumerInfo) bool {
 	return info.Config.InactiveThreshold <= anonymousConsumerTTL
 }
 
+// hasSparedMail reports whether a named node, which may return, has handled mail whose IDs are still needed.
+func (c peerConsumer) hasSparedMail(ctx context.Context, info *jetstream.ConsumerInfo) (bool, error) {
+	if c.base != msgstore.Mail || expiresSoon(info) {
+		return false, nil
+	}
+	spared, err := c.q.mailboxConsumer(c.node).findSpared(ctx, info)
+	return spared <= info.AckFloor.Stream, err
+}
+
 // purgeHandledMail reports whether the stream is free of mail that the node has handled, which a new consumer would deliver
 // again. It cannot purge the mail that has overtaken an unfinished message.
 func (c peerConsumer) purgeHandledMail(ctx context.Context, info *jetstream.ConsumerInfo) (isClean bool, err error) {
