@@ -18,8 +18,8 @@ func FuzzBatch(f *testing.F) {
 		decodeBatch(data) // It must not panic.
 		run := groupstate.Run{Seq: 7, Time: 8, Fence: 9, Key: value, Attempts: groupstate.Attempts{Failures: 1, Crashes: 2}}
 		event := &read.Message{Subject: "a.b", Header: nats.Header{"Name": {value, "second"}}, Data: data}
-		got := decodeBatch(batch{Reader: "billing", assignments: []assignment{{run, nil, true}, {run, event, true}}}.encode()).assignments
-		if len(got) != 2 || got[0] != (assignment{run, nil, true}) || got[1].Run != run ||
+		got := decodeBatch(batch{Reader: "billing", assignments: []assignment{{run, nil, true, true}, {run, event, true, false}}}.encode()).assignments
+		if len(got) != 2 || got[0] != (assignment{run, nil, true, true}) || got[1].Run != run ||
 			!bytes.Equal(got[1].event.Data, data) || !reflect.DeepEqual(got[1].event.Header, event.Header) {
 			t.Errorf("decoded %+v", got)
 		}
