@@ -210,7 +210,8 @@ func (n *node) end(state members.State) {
 func (n *node) send(t testing.TB, key, id string) {
 	t.Helper()
 	header := nats.Header{msgstore.HeaderKey: {key}, msgstore.HeaderKind: {"k"}}
-	if err := n.Queue.Send(t.Context(), msgstore.Message{To: msgstore.Key(key), Kind: "k", ID: id, Header: header}); err != nil {
+	header.Set(msgstore.HeaderID, id) // With an ID of its sender instead, it would stay in its stream after it has been handled.
+	if err := n.Queue.Send(t.Context(), msgstore.Message{To: msgstore.Key(key), Kind: "k", Header: header}); err != nil {
 		t.Fatal(err)
 	}
 }

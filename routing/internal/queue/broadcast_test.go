@@ -9,6 +9,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/routing/internal/msgstore"
+	"github.com/catga/catga-go/routing/internal/queue"
 )
 
 // A broadcast is removed when every node that handles its kind has handled it. A node that handles only
@@ -50,7 +51,7 @@ func TestBroadcastsOfManyTimesTheSizeOfTheirStream(t *testing.T) {
 	join(t, url, "b", b.kind())
 	for i := range 50 {
 		id := fmt.Sprint(i)
-		if err := q.Send(t.Context(), msgstore.Message{To: msgstore.All, Kind: "k", ID: id, Data: make([]byte, 100_000)}); err != nil {
+		if err := q.Send(t.Context(), msgstore.Message{To: msgstore.All, Kind: "k", Header: queue.Label(id), Data: make([]byte, 100_000)}); err != nil {
 			t.Fatal(err)
 		}
 		natstest.Eventually(t, "both handle it", func() bool { return a.of(id) == 1 && b.of(id) == 1 })

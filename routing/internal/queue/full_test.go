@@ -18,6 +18,7 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/msgstore"
+	"github.com/catga/catga-go/routing/internal/queue"
 )
 
 // LATER drops old schedules when it is full. So it refuses new ones before that, and loses none.
@@ -192,7 +193,7 @@ func TestOthersRunWhileDeadIsFull(t *testing.T) {
 	must(must(jetstream.New(natstest.Dial(t, url))).UpdateStream(t.Context(), c))
 	bad := make([]msgstore.Message, 1100) // the consumer has 1,000 places
 	for i := range bad {
-		bad[i] = msgstore.Message{To: msgstore.Any, Kind: "k", ID: fmt.Sprint("bad", i)}
+		bad[i] = msgstore.Message{To: msgstore.Any, Kind: "k", Header: queue.Label(fmt.Sprint("bad", i))}
 	}
 	if errs := q.SendBatch(t.Context(), bad); errs != nil {
 		t.Fatal(errs)

@@ -69,7 +69,7 @@ func TestIdlePullerRepeatsNoRequest(t *testing.T) {
 		}
 		for _, to := range []msgstore.Target{msgstore.Any, msgstore.Node("a"), msgstore.All} {
 			begin := time.Now()
-			if err := q.Send(t.Context(), msgstore.Message{To: to, Kind: "k", ID: string(to)}); err != nil {
+			if err := q.Send(t.Context(), msgstore.Message{To: to, Kind: "k", Header: Label(string(to))}); err != nil {
 				t.Fatal(err)
 			}
 			if <-handled; time.Since(begin) > 0 {
@@ -93,7 +93,7 @@ func TestAbandonedWatchTakesNoMessage(t *testing.T) {
 		q := startWatcher(t, server.Dial(t), "live", handled)
 		time.Sleep(2 * idleAfter)
 		begin := time.Now()
-		if err := q.Send(t.Context(), msgstore.Message{To: msgstore.Any, Kind: "k", ID: "first"}); err != nil {
+		if err := q.Send(t.Context(), msgstore.Message{To: msgstore.Any, Kind: "k", Header: Label("first")}); err != nil {
 			t.Fatal(err)
 		}
 		if node := <-handled; time.Since(begin) > 0 {
@@ -139,7 +139,7 @@ func TestNodesShareLongWorkAfterAQuietSpell(t *testing.T) {
 				time.Sleep(2 * idleAfter)
 				var batch []msgstore.Message
 				for i := range messages {
-					batch = append(batch, msgstore.Message{To: msgstore.Any, Kind: "k", ID: fmt.Sprint(i)})
+					batch = append(batch, msgstore.Message{To: msgstore.Any, Kind: "k", Header: Label(fmt.Sprint(i))})
 				}
 				for i, pause := range tt.pauses {
 					err = errors.Join(err, sender.Send(t.Context(), batch[i]))
@@ -194,7 +194,7 @@ func TestStartingNodesLeaveNoWatchBehind(t *testing.T) {
 			t.Errorf("one idle node has %d requests", info.NumWaiting)
 		}
 		begin := time.Now()
-		if err := q.Send(t.Context(), msgstore.Message{To: msgstore.Any, Kind: "k", ID: "first"}); err != nil {
+		if err := q.Send(t.Context(), msgstore.Message{To: msgstore.Any, Kind: "k", Header: Label("first")}); err != nil {
 			t.Fatal(err)
 		}
 		if <-handled; time.Since(begin) > 0 {

@@ -166,7 +166,7 @@ func (r *runs) kind() handler.Kind {
 func send(t testing.TB, q *queue.Queue, to msgstore.Target, ids ...string) {
 	t.Helper()
 	for _, id := range ids {
-		if err := q.Send(t.Context(), msgstore.Message{To: to, Kind: "k", ID: id}); err != nil {
+		if err := q.Send(t.Context(), msgstore.Message{To: to, Kind: "k", Header: queue.Label(id)}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -222,7 +222,7 @@ func load(t *testing.T, q *queue.Queue, to msgstore.Target, pause time.Duration,
 			for i := 0; ctx.Err() == nil; i++ {
 				time.Sleep(pause) // Pace the sender.
 				id := fmt.Sprint(to, sender, "-", i)
-				if q.Send(t.Context(), msgstore.Message{To: to, Kind: "k", ID: id}) == nil {
+				if q.Send(t.Context(), msgstore.Message{To: to, Kind: "k", Header: queue.Label(id)}) == nil {
 					sent.add(id)
 				}
 			}

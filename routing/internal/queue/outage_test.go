@@ -11,6 +11,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/routing/internal/msgstore"
+	"github.com/catga/catga-go/routing/internal/queue"
 )
 
 // loseQuorum kills all servers but the first, and returns a function that restarts them.
@@ -69,7 +70,7 @@ func TestSendsBackOffInAnOutage(t *testing.T) {
 	var senders sync.WaitGroup
 	for i := range sends {
 		senders.Go(func() {
-			if err := q.Send(ctx, msgstore.Message{To: "work", Kind: "k", ID: fmt.Sprint(i)}); err != nil {
+			if err := q.Send(ctx, msgstore.Message{To: "work", Kind: "k", Header: queue.Label(fmt.Sprint(i))}); err != nil {
 				t.Error(err)
 			}
 		})

@@ -39,7 +39,7 @@ func (s *requestScenario) send(to msgstore.Target, kind string, takes ...time.Du
 	var batch []msgstore.Message
 	for _, d := range takes {
 		s.sent++
-		batch = append(batch, msgstore.Message{To: to, Kind: kind, ID: fmt.Sprint(s.sent, "/", int64(d))})
+		batch = append(batch, msgstore.Message{To: to, Kind: kind, Header: Label(fmt.Sprint(s.sent, "/", int64(d)))})
 	}
 
 	if err := errors.Join(s.sender.SendBatch(s.t.Context(), batch)...); err != nil {

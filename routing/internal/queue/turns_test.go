@@ -64,7 +64,7 @@ func (c *crowd) send(messages int) {
 	var batch []msgstore.Message
 	for range messages {
 		c.sent++
-		batch = append(batch, msgstore.Message{To: msgstore.Any, Kind: "k", ID: fmt.Sprint(c.sent)})
+		batch = append(batch, msgstore.Message{To: msgstore.Any, Kind: "k", Header: Label(fmt.Sprint(c.sent))})
 	}
 	if err := errors.Join(c.sender.SendBatch(c.t.Context(), batch)...); err != nil {
 		c.t.Fatal(err)
