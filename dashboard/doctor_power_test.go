@@ -18,13 +18,19 @@ import (
 
 func TestOnlyValuesWithoutReplicasAreExposedToPowerFailures(t *testing.T) {
 	shop := wire.Cluster("shop")
-	hints := hintAtPowerFailures([]capacity.ReplicaSet{
+	streams := []capacity.ReplicaSet{
 		{Name: "work", NATSName: shop.Stream(wire.Work), Wanted: 1},
 		{Name: "jobs", NATSName: shop.Stream(wire.Jobs), Wanted: 1},
 		{Name: "state.carts", NATSName: shop.StateBucket("carts").Stream(), Wanted: 3},
-	}, nil)
-	if len(hints) != 1 || !strings.HasSuffix(hints[0].Found, " in jobs.") {
-		t.Errorf("hintAtPowerFailures() = %+v, want one hint that names only the jobs", hints)
+		{Name: "state.users", NATSName: shop.StateBucket("users").Stream(), Wanted: 1},
+	}
+	for want, metadata := range map[string]map[string]string{
+		" in state.users.":          nil,
+		" in jobs and state.users.": {wire.MetadataSyncInterval: "1s"},
+	} {
+		if hints := hintAtPowerFailures(streams, metadata); len(hints) != 1 || !strings.HasSuffix(hints[0].Found, want) {
+			t.Errorf("hintAtPowerFailures(%v) = %+v, want one hint that ends with %q", metadata, hints, want)
+		}
 	}
 }
 

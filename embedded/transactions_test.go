@@ -10,7 +10,9 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/inspect/statestores"
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/state"
 )
 
@@ -82,4 +84,23 @@ func TestTransactionsAndTTLsSurviveGrowthRestoreAndNewKeys(t *testing.T) {
 	must(0, s.Close())
 
 	check("the rotation", start(t, Config{Dir: cfg.Dir, EncryptionKey: "third", OldEncryptionKey: "second"}))
+}
+
+func TestServerAnnouncesWhetherItCompletesBatches(t *testing.T) {
+	natstest.Scenario(t)
+	cfg := Config{Dir: t.TempDir(), Addr: natstest.Addrs(t, 1)[0]}
+	s := start(t, cfg)
+	nc := natstest.Dial(t, s.ClientURL())
+	isAnnounced := func() bool { return access.DescribeServer(t.Context(), nc)[wire.MetadataCompletesBatches] != "" }
+	natstest.Eventually(t, "a server that syncs every write announces it", isAnnounced)
+
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	cfg.SyncEvery = time.Second
+	s = start(t, cfg)
+	natstest.Eventually(t, "the client has reconnected", func() bool { return nc.ConnectedServerId() == s.Conn().ConnectedServerId() })
+	if isAnnounced() {
+		t.Error("got the announcement after a restart with SyncEvery, want none")
+	}
 }

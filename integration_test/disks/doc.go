@@ -11,4 +11,8 @@
 // The tests that mount file systems also need the tag hosts, Linux, root and mkfs.ext4. This makes 200 power cuts:
 //
 //	go test -tags hosts -exec 'unshare -m' ./integration_test/disks -run PowerCutsLoseNoValue -rounds 40 -timeout 1h -v
+//
+// This aims 100 at the jobs of a plain nats-server:
+//
+//	go test -tags hosts -exec 'unshare -m' ./integration_test/disks -run PowerCutsLoseNoJob -rounds 100 -timeout 1h -v
 package disks

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
@@ -25,6 +27,9 @@ import (
 // overwriteCommand is the first argument of a program that keeps overwriting values in streams without replicas. Its workloads
 // fill a block of the stream within about a second.
 const overwriteCommand = "overwrite"
+
+// jobsOnPlainServer is the workload whose server is not an embedded one, and so repairs nothing.
+const jobsOnPlainServer = "jobs on a plain server"
 
 const (
 	overwrittenStore = "accounts"
@@ -42,6 +47,11 @@ type versionReport struct {
 func overwriteForever(workload string) {
 	ctx := context.Background()
 	cfg := must(embedded.ConfigFromEnv())
+	if workload == jobsOnPlainServer {
+		runSleepingJobs(ctx, must(jetstream.New(startPlainServer(ctx, cfg))))
+		return
+	}
+
 	cfg.Log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	srv := must(embedded.Start(ctx, cfg))
 	js := must(jetstream.New(srv.Conn()))
@@ -70,6 +80,19 @@ func overwriteForever(workload string) {
 		go overwriteAlone(ctx, store, key)
 	}
 	select {}
+}
+
+// startPlainServer starts a nats-server with "sync_interval: always".
+func startPlainServer(ctx context.Context, cfg embedded.Config) *nats.Conn {
+	srv := must(server.NewServer(&server.Options{
+		ServerName: cfg.Name, Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true,
+		JetStream: true, StoreDir: cfg.Dir, SyncAlways: true, JetStreamMaxStore: cfg.MaxStore,
+	}))
+	srv.Start()
+	if !srv.ReadyForConnections(patience) {
+		panic("nats-server does not start")
+	}
+	return must(cluster.Dial(ctx, srv.ClientURL()))
 }
 
 func newUnreplicatedNode(js jetstream.JetStream) *cluster.Node {

@@ -81,6 +81,26 @@ func TestPowerCutsLoseNoValue(t *testing.T) {
 	}
 }
 
+// Nothing completes a batch on a plain server, so the records of jobs must not be overwritten in one. Every cut is aimed at
+// the removal of a block.
+func TestPowerCutsLoseNoJobOnAPlainServer(t *testing.T) {
+	natstest.Scenario(t)
+	v := newVictim(newMachines(t, 1)[0], jobsOnPlainServer, wire.Cluster("shop").Stream(wire.Jobs), "")
+
+	random := newRand(t, 0)
+	for range *rounds {
+		v.start()
+		v.awaitAcknowledgement()
+		v.stopAtChange(filepath.Join(v.streamDir, "msgs"), onDelete, 1+random.IntN(3))
+		v.cutPower(true)
+	}
+
+	v.start()
+	v.awaitAcknowledgement()
+	v.stop(os.Kill)
+	t.Logf("%d aimed power cuts, with %d started jobs", *rounds, len(v.acknowledged))
+}
+
 // victim runs overwriteForever on a file system of its own.
 type victim struct {
 	*machine

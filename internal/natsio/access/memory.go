@@ -46,6 +46,25 @@ func DescribeUser(ctx context.Context, nc *nats.Conn) (UserPermissions, bool) {
 	return user, user.told
 }
 
+// DescribeServer returns the metadata of the server that nc is connected to now, or nil if that is unknown. Unlike
+// [DescribeUser], it does not accept the answer of another server, or one from before a restart.
+func DescribeServer(ctx context.Context, nc *nats.Conn) map[string]string {
+	user := recallPermissions(ctx, nc, false)
+	if !user.told || user.serverID == nc.ConnectedServerId() {
+		return user.ServerMetadata
+	}
+	if WasDenied(nc, userInfoSubject) {
+		return nil
+	}
+
+	user, err := ReadPermissions(ctx, nc)
+	if err != nil {
+		return nil
+	}
+	natsio.StateOf[memory](nc).rememberGranted(user)
+	return user.ServerMetadata
+}
+
 // WasDenied reports whether a recent request that matches one of the subjects was denied. It makes no request.
 func WasDenied(nc *nats.Conn, subjects ...string) bool {
 	m := natsio.StateOf[memory](nc)

@@ -48,6 +48,7 @@ type UserPermissions struct {
 	told               bool // False if the server does not reveal them. Both lists are empty then.
 	Account            string
 	ServerMetadata     map[string]string
+	serverID           string
 }
 
 // ReadPermissions asks the connected server for the permissions of the user of nc.
@@ -74,6 +75,7 @@ func ReadPermissions(ctx context.Context, nc *nats.Conn) (UserPermissions, error
 	user.Data.Permissions.told = user.Server.ID != ""
 	user.Data.Permissions.Account = user.Data.Account
 	user.Data.Permissions.ServerMetadata = user.Server.Metadata
+	user.Data.Permissions.serverID = user.Server.ID
 	return user.Data.Permissions, ExplainTimeout(nc, err, userInfoSubject)
 }
 
