@@ -24,7 +24,7 @@ if that is not possible, for example beside a busy node that does not respond. P
 		Example: "  catga backup /backup/monday",
 		RunE: func(c *cobra.Command, args []string) error {
 			return t.withAdmin(c, func(srv *embedded.Server) error {
-				progress := newBackupProgress(c.ErrOrStderr(), time.Now())
+				progress := newBackupProgress(t.backupProgressOutput(c), time.Now())
 				hasStreams := false
 				err := admin.BackupWithProgress(c.Context(), srv, args[0], func(p admin.BackupProgress) {
 					hasStreams = hasStreams || strings.HasPrefix(p.Step, "copying")
@@ -41,6 +41,13 @@ if that is not possible, for example beside a busy node that does not respond. P
 			})
 		},
 	}
+}
+
+func (t *target) backupProgressOutput(c *cobra.Command) io.Writer {
+	if wouldMixProgress(c, t.json) {
+		return io.Discard
+	}
+	return c.ErrOrStderr()
 }
 
 // backupProgress rewrites one line on a terminal. Elsewhere it adds a line every few seconds, so a quick backup is silent.
@@ -128,7 +135,7 @@ func (t *target) checkBackup(c *cobra.Command, dir string) error {
 }
 
 func (t *target) restoreBackup(c *cobra.Command, srv *embedded.Server, dir string) error {
-	progress := newBackupProgress(c.ErrOrStderr(), time.Now())
+	progress := newBackupProgress(t.backupProgressOutput(c), time.Now())
 	info, err := admin.RestoreWithProgress(c.Context(), srv, dir, func(p admin.BackupProgress) { progress.show(p, time.Now()) })
 	progress.clearLine()
 	if err != nil {

@@ -25,7 +25,7 @@ With --state waiting, it skips the finished jobs.`,
 				return err
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
-				showProgress := newProgressLine(c)
+				showProgress := newProgressLine(c, t.json)
 				showProgress("Counting…")
 				counts, err := jobs.Count(c.Context(), n, f.withPeriod(filter, t.now()))
 				showProgress("")

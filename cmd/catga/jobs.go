@@ -128,7 +128,7 @@ terminal. Ctrl-C stops it, and prints the jobs found so far with a cursor to con
 				return err
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
-				page, err := searchJobs(c, n, f.withPeriod(filter, t.now()), f.limit)
+				page, err := t.searchJobs(c, n, f.withPeriod(filter, t.now()), f.limit)
 				if err != nil && page.Searched == 0 {
 					return err
 				}
@@ -148,9 +148,9 @@ terminal. Ctrl-C stops it, and prints the jobs found so far with a cursor to con
 }
 
 // searchJobs collects up to limit jobs. After an error, it also returns what it has found.
-func searchJobs(c *cobra.Command, n *cluster.Node, f jobs.Filter, limit int) (jobs.Page, error) {
+func (t *target) searchJobs(c *cobra.Command, n *cluster.Node, f jobs.Filter, limit int) (jobs.Page, error) {
 	all := jobs.Page{Jobs: []jobs.Job{}}
-	showProgress := newProgressLine(c)
+	showProgress := newProgressLine(c, t.json)
 	defer showProgress("")
 	for f.MaxWait = progressInterval; ; f.Cursor = all.Next {
 		f.Limit = min(limit-len(all.Jobs), jobsPerPage)

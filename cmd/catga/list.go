@@ -34,10 +34,16 @@ func (p printer) printTableIfAny(head []string, rows [][]string) {
 	}
 }
 
+// wouldMixProgress reports whether progress could end up in output that is meant for a program. "kubectl exec -t" and "ssh -t"
+// merge standard error into standard output, and the command cannot tell them from a screen.
+func wouldMixProgress(c *cobra.Command, isForProgram bool) bool {
+	return isForProgram && isTerminal(c.OutOrStdout())
+}
+
 // newProgressLine returns a function that replaces a status line on standard error, if that is a terminal. An empty text
-// clears the line.
-func newProgressLine(c *cobra.Command) func(text string) {
-	if !isTerminal(c.ErrOrStderr()) {
+// clears the line. isForProgram says that a program may read the output of the command.
+func newProgressLine(c *cobra.Command, isForProgram bool) func(text string) {
+	if !isTerminal(c.ErrOrStderr()) || wouldMixProgress(c, isForProgram) {
 		return func(string) {}
 	}
 	return func(text string) { fmt.Fprintf(c.ErrOrStderr(), "\r%-50s\r", text) }

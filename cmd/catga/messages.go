@@ -126,7 +126,9 @@ that is not UTF-8 appears in JSON as {"base64": "..."}.`,
 				case isJSON(answer.Data):
 					return p.printJSONLine(json.RawMessage(answer.Data))
 				case isTerminal(p.Writer):
-					p.printText(string(answer.Data), p.plain)
+					for line := range bytes.Lines(answer.Data) {
+						p.printLine("%s", escapeControls(bytes.TrimSuffix(line, []byte("\n"))))
+					}
 					return nil
 				}
 				_, err = p.Write(answer.Data)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -44,10 +43,7 @@ With NODE, the node must connect with nats.CustomInboxPrefix("_INBOX_" + NODE), 
 nsc add user --name '%[1]s' --private-key '%[1]s'
 `, cfg.Node, strings.Join(may.Publish, ","), strings.Join(may.Subscribe, ","), may.Responses)
 			case t.json:
-				enc := json.NewEncoder(c.OutOrStdout())
-				enc.SetEscapeHTML(false)
-				enc.SetIndent("", "  ")
-				err = enc.Encode(may)
+				err = newPrinter(c.OutOrStdout()).printJSON(may)
 			default:
 				_, err = fmt.Fprintln(c.OutOrStdout(), may)
 			}

@@ -93,18 +93,30 @@ func (p printer) encodeJSON(v any, indent string) error {
 	if err := e.Encode(v); err != nil {
 		return err
 	}
-	var out strings.Builder
-	for _, c := range text.String() {
-		if c != '\n' && isControl(c) {
-			for _, unit := range utf16.Encode([]rune{c}) {
-				fmt.Fprintf(&out, `\u%04x`, unit)
-			}
-			continue
-		}
-		out.WriteRune(c)
-	}
-	_, err := io.WriteString(p, out.String())
+	_, err := p.Write(escapeControls(bytes.ToValidUTF8(text.Bytes(), []byte("\ufffd")))) // JSON has no escape for a byte.
 	return err
+}
+
+// escapeControls writes the characters that a terminal would interpret as \uXXXX, and the bytes that are not valid UTF-8 as
+// \xNN. It is for output that a program reads back, which may pass through a terminal, as with "kubectl exec -t". Tabs and line
+// feeds stay, so JSON without carriage returns keeps its meaning: all other such characters can occur only in its strings.
+func escapeControls(text []byte) []byte {
+	out := make([]byte, 0, len(text))
+	for len(text) > 0 {
+		c, size := utf8.DecodeRune(text)
+		switch {
+		case c == utf8.RuneError && size == 1:
+			out = fmt.Appendf(out, `\x%02x`, text[0])
+		case isControl(c) && c != '\n' && c != '\t':
+			for _, unit := range utf16.Encode([]rune{c}) {
+				out = fmt.Appendf(out, `\u%04x`, unit)
+			}
+		default:
+			out = append(out, text[:size]...)
+		}
+		text = text[size:]
+	}
+	return out
 }
 
 var colorCodes = regexp.MustCompile("\x1b\\[[0-9]*m")
@@ -143,7 +155,7 @@ func (p printer) printTable(head []string, rows [][]string) {
 func isControl(c rune) bool { return unicode.In(c, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp) }
 
 // sanitize replaces control characters with spaces, so that untrusted text cannot manipulate the terminal. It shows
-// bytes that are not valid UTF-8 as \xNN.
+// bytes that are not valid UTF-8 as \xNN. It loses information, so output for programs needs escapeControls instead.
 func sanitize(s string) string {
 	var out strings.Builder
 	for i, c := range s {

@@ -74,8 +74,8 @@ func (f *queueFilter) parse(c *cobra.Command) (cluster.QueuedFilter, error) {
 }
 
 // reportProgress makes a search show its progress on a terminal, and returns a function that clears that line.
-func reportProgress(c *cobra.Command, f *cluster.QueuedFilter, resumeAt *string) (clearLine func()) {
-	show := newProgressLine(c)
+func (t *target) reportProgress(c *cobra.Command, f *cluster.QueuedFilter, resumeAt *string) (clearLine func()) {
+	show := newProgressLine(c, t.json)
 	f.Progress = func(p cluster.QueuedProgress) {
 		*resumeAt = p.Cursor
 		show(fmt.Sprintf("Searched %s, found %s", formatPlural(p.Scanned, "message"), cmp.Or(formatCount(p.Matched), "0")))
@@ -98,7 +98,7 @@ terminal. Ctrl-C stops it, and prints the messages found so far with a cursor to
 				return errors.New("--limit must be positive")
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
-				page, err := findQueued(c, n, filter)
+				page, err := t.findQueued(c, n, filter)
 				if err != nil && page.Next == "" {
 					return err
 				}
@@ -154,9 +154,9 @@ func toQueuedDocument(m cluster.QueuedMessage) queuedDocument {
 }
 
 // findQueued collects one page. After an error, it also returns what it has found.
-func findQueued(c *cobra.Command, n *cluster.Node, f cluster.QueuedFilter) (queuedPage, error) {
+func (t *target) findQueued(c *cobra.Command, n *cluster.Node, f cluster.QueuedFilter) (queuedPage, error) {
 	page := queuedPage{Messages: []queuedDocument{}}
-	defer reportProgress(c, &f, &page.Next)()
+	defer t.reportProgress(c, &f, &page.Next)()
 	for m, err := range n.Queued().Find(c.Context(), f) {
 		if err != nil {
 			return page, err

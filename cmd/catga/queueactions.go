@@ -128,7 +128,7 @@ Suspended jobs are not affected: cancel them with "catga jobs cancel".`,
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
 				filter.SentBefore = t.now()
-				clearLine := reportProgress(c, &filter, new(string))
+				clearLine := t.reportProgress(c, &filter, new(string))
 				count, err := n.Queued().Count(c.Context(), filter)
 				clearLine()
 				switch {

@@ -29,8 +29,8 @@ the export never has a part of a transaction. The command holds the store in mem
   {"key":"session.4f2a","value":"ann","expires":"2030-01-31T12:00:00Z"}
 
 Values are copied byte for byte. One that is not a single line of JSON is written as "value_base64", and a key that is
-not UTF-8 as "key_base64". Unlike "catga backup", an export omits the records of state.By and the unsent messages of
-state.Send.`,
+not UTF-8 as "key_base64". A terminal gets invisible characters as \uXXXX, which is the same JSON. Unlike "catga backup",
+an export omits the records of state.By and the unsent messages of state.Send.`,
 		Example: "  catga state export accounts accounts.jsonl\n  catga state export carts --prefix cart.ann. | gzip > ann.jsonl.gz",
 		Args:    cobra.MatchAll(cobra.RangeArgs(1, 2), noEmptyArgs), ValidArgsFunction: t.completeStoreAndFile,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -45,7 +45,7 @@ state.Send.`,
 				return fmt.Errorf("%s exists: remove it, or choose another name", path)
 			}
 
-			entries, err := t.readSnapshot(c, args[0], prefix)
+			entries, err := t.readSnapshot(c, args[0], prefix, newProgressLine(c, t.json || path == "-"))
 			if err != nil {
 				return err
 			}
@@ -67,9 +67,11 @@ state.Send.`,
 }
 
 // readSnapshot returns the values of a store at one moment, sorted by key.
-func (t *target) readSnapshot(c *cobra.Command, store, prefix string) (entries []statestores.Entry, err error) {
+func (t *target) readSnapshot(
+	c *cobra.Command, store, prefix string, show func(text string),
+) (entries []statestores.Entry, err error) {
 	err = t.withStore(c.Context(), store, false, func(s openedStore) error {
-		defer showProgress(c, func() string { return "Read " + formatBytes(int64(s.node.Conn().Stats().InBytes)) })()
+		defer showProgress(show, func() string { return "Read " + formatBytes(int64(s.node.Conn().Stats().InBytes)) })()
 
 		entries, err = s.Snapshot(c.Context(), prefix)
 		if err != nil {
@@ -106,7 +108,7 @@ func writeRecords(ctx context.Context, w io.Writer, entries []statestores.Entry)
 
 		line = appendRecord(line[:0], e)
 		if isDisplayed {
-			line = []byte(sanitize(string(line[:len(line)-1])) + "\n")
+			line = escapeControls(line)
 		}
 		if _, err := out.Write(line); err != nil {
 			break // Flush returns the same error.
@@ -120,8 +122,7 @@ func writeRecords(ctx context.Context, w io.Writer, entries []statestores.Entry)
 }
 
 // showProgress keeps the result of describe on the status line until stop is called.
-func showProgress(c *cobra.Command, describe func() string) (stop func()) {
-	show := newProgressLine(c)
+func showProgress(show func(text string), describe func() string) (stop func()) {
 	stopped := make(chan struct{})
 	var showing sync.WaitGroup
 	showing.Go(func() {

@@ -174,6 +174,9 @@ func explainRecordError(err error) error {
 }
 
 func (d recordDocument) toRecord() (record, error) {
+	if !utf8.Valid(d.KeyBase64) { // For such a key, "state get -o json" also prints an approximation.
+		d.Key = nil
+	}
 	if (d.Key == nil) == (d.KeyBase64 == nil) {
 		return record{}, errors.New(`the entry needs either "key" or "key_base64"`)
 	}

@@ -43,7 +43,7 @@ An import is not atomic, so services see it in parts. After an interruption, rep
   catga state export accounts | catga state import accounts-copy - --create`,
 		Args: cobra.MatchAll(cobra.ExactArgs(2), noEmptyArgs), ValidArgsFunction: t.completeStoreAndFile,
 		RunE: func(c *cobra.Command, args []string) error {
-			records, err := readRecords(c, args[1])
+			records, err := t.readRecords(c, args[1])
 			if err != nil {
 				return err
 			}
@@ -73,8 +73,8 @@ An import is not atomic, so services see it in parts. After an interruption, rep
 }
 
 // readRecords parses a file, or standard input if path is "-".
-func readRecords(c *cobra.Command, path string) (records []record, err error) {
-	show := newProgressLine(c)
+func (t *target) readRecords(c *cobra.Command, path string) (records []record, err error) {
+	show := newProgressLine(c, t.json)
 	defer show("")
 
 	var data []byte
@@ -119,7 +119,7 @@ func (t *target) importRecords(c *cobra.Command, im *importer, records []record)
 		return fmt.Sprintf("%s of %s", cmp.Or(formatCount(im.readCounts().total()), "0"), formatPlural(len(records), "value"))
 	}
 
-	stop := showProgress(c, func() string { return "Importing: " + describe() })
+	stop := showProgress(newProgressLine(c, t.json), func() string { return "Importing: " + describe() })
 	batches := splitIntoBatches(records)
 	err := flight.ForEach(parallelBatches, len(batches), func(i int) error { return im.importBatch(c.Context(), batches[i]) })
 	stop()
@@ -232,7 +232,7 @@ func planImport(batch []record, old []statestores.Entry, now time.Time, overwrit
 	for i, r := range batch {
 		exists := old[i].Revision != 0
 		isExpired := !r.expires.IsZero() && !r.expires.After(now)
-		isSame := bytes.Equal(old[i].Value, r.value) && old[i].Expires.Sub(r.expires).Abs() <= expirySlack
+		isSame := isSameValue(old[i].Value, r.value) && old[i].Expires.Sub(r.expires).Abs() <= expirySlack
 
 		switch {
 		case isExpired:
@@ -248,4 +248,12 @@ func planImport(batch []record, old []statestores.Entry, now time.Time, overwrit
 		}
 	}
 	return changes, counts
+}
+
+// isSameValue disregards the escapes of an export that has passed through a terminal.
+func isSameValue(a, b []byte) bool {
+	if bytes.Equal(a, b) {
+		return true
+	}
+	return isJSON(a) && isJSON(b) && bytes.Equal(escapeControls(a), escapeControls(b))
 }
