@@ -38,8 +38,8 @@ const (
 )
 
 // Result blocks until a job finishes and returns its handler's result. If the job failed, the error is a
-// [*cluster.HandlerError]. The error wraps [ErrCanceled] if the job was canceled, and [ErrNotFound] if no job has this
-// ID.
+// [*cluster.HandlerError]. The error wraps [ErrCanceled] if the job was canceled, [ErrNoResult] if its result was dropped
+// to make space, and [ErrNotFound] if no job has this ID.
 //
 // Thousands of calls can wait on one node, because they share their requests. Once Result has found the job, it
 // keeps waiting through a NATS outage. Inside a handler, call [AwaitJobs] first, which holds no handler slot.
@@ -58,6 +58,8 @@ func Result[R any](ctx context.Context, n *cluster.Node, id string) (result R, e
 		return result, &cluster.HandlerError{Node: o.Node, Kind: o.Kind, Code: o.Code, Message: o.Error}
 	case o.State == jobrecord.Canceled:
 		err = ErrCanceled
+	case jobrecord.IsResultDropped(o.State, o.Code):
+		err = ErrNoResult
 	default:
 		err = exactjson.Unmarshal(o.Result, &result)
 	}

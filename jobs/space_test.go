@@ -168,8 +168,9 @@ func TestOldestFinishedJobsAreRemovedEarly(t *testing.T) {
 	natstest.Heavy(t)
 	runWithSmallBucket(t, func(b *smallBucket) {
 		ctx := b.t.Context()
+		longID := func(n int) string { return rowID(n) + strings.Repeat("x", 12<<10) } // Such a job cannot be shrunk.
 		b.join("worker", func(n *cluster.Node) {
-			jobs.Handle(n, func(context.Context, *cluster.Msg[row]) (string, error) { return strings.Repeat("x", 12<<10), nil })
+			jobs.Handle(n, func(context.Context, *cluster.Msg[row]) (string, error) { return "", nil })
 			jobs.Handle(n, func(context.Context, *cluster.Msg[pay]) (int, error) { return 1, nil }, jobs.Retention(time.Hour))
 			jobs.Handle(n, func(ctx context.Context, m *cluster.Msg[encode]) (string, error) {
 				err := errors.Join(
@@ -194,7 +195,7 @@ func TestOldestFinishedJobsAreRemovedEarly(t *testing.T) {
 		next := 0
 		runFor := func(d time.Duration) {
 			for end := time.Now().Add(d); time.Now().Before(end); next++ {
-				b.run(rowID(next))
+				b.run(longID(next))
 				time.Sleep(2 * time.Second) // The time is fake.
 			}
 		}
@@ -202,13 +203,13 @@ func TestOldestFinishedJobsAreRemovedEarly(t *testing.T) {
 			b.t.Helper()
 			for id, exists := range want {
 				if b.exists(id) != exists {
-					b.t.Errorf("job %s exists: %v, want %v", id, !exists, exists)
+					b.t.Errorf("job %.20s exists: %v, want %v", id, !exists, exists)
 				}
 			}
 		}
 		runFor(3 * time.Minute)
 		check(map[string]bool{
-			rowID(0): false, rowID(next - 59): true, "series": false, "collected": false,
+			longID(0): false, longID(next - 59): true, "series": false, "collected": false,
 			"parent": true, "needed": true, "retained": true, "canceled": true,
 		})
 		runFor(20 * time.Second)

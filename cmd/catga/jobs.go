@@ -314,6 +314,9 @@ func (p printer) printJob(d jobs.Detail, family []jobs.Relative, now time.Time) 
 	field("input", d.Input)
 	field("progress", string(d.Progress))
 	field("result", string(d.Result))
+	if d.ResultDropped {
+		field("result", "dropped, because the jobs bucket was nearly full")
+	}
 	field("actions", strings.Join(d.Actions, ", "))
 
 	if rows := formatTimeline(d.Timeline); len(rows) > 0 {

@@ -26,6 +26,7 @@ export function Job(doc, id) {
         ${family(j)}
         ${timeline(j)}
         ${[["Progress", j.progress], ["Result", j.result]].map(([name, text]) => textSection(name, text && pretty(text)))}
+        ${j.result_dropped && html`<p class="note">The result was dropped, because the jobs bucket was nearly full.</p>`}
         ${j.truncated && html`<p class="note">Only the first 64 KB are shown.</p>`}
       </div>
       <aside aria-label="Status">${facts(j)}</aside></div>`}

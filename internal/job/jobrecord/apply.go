@@ -132,7 +132,7 @@ func (r *Record) Effects() (e Effects) {
 func EffectsOf(event Event, before, after *Record) Effects {
 	e := after.Effects()
 	switch event.(type) {
-	case Await, Confirm, EndDelay, Enlist, Explain, Extend, ForgetInput, Identify, Linger, Sequence, SupplyInput, Touch:
+	case Await, Confirm, EndDelay, Enlist, Explain, Extend, ForgetInput, Identify, Linger, Sequence, Shrink, SupplyInput, Touch:
 		return Effects{} // These neither end nor wake a job.
 	case Acknowledge, Release:
 		if before.StopsBy.Equal(after.StopsBy) {

@@ -125,6 +125,16 @@ func listRoundVariants() []variant {
 	return append(rounds, slices.DeleteFunc(listVariants(), func(v variant) bool { return !slices.Contains(shared, v.name) })...)
 }
 
+// listShrinkVariants returns Shrink, with the events that end a job or can meet one that has ended.
+func listShrinkVariants() []variant {
+	shared := []string{
+		"start", "repeated start", "message", "plain message", "replayed message", "finish", "reject", "cancel", "dead letter",
+		"reopen", "await", "acknowledge", "extend", "forget input", "delete",
+	}
+	others := slices.DeleteFunc(listVariants(), func(v variant) bool { return !slices.Contains(shared, v.name) })
+	return append(others, constant("shrink", Shrink{}))
+}
+
 // listVariants returns every other event. The names of those that come from another incarnation of the ID contain "foreign".
 func listVariants() []variant {
 	start := Start{ID: "x", Kind: "k", Incarnation: own, Parent: "p", ParentIncarnation: own}
@@ -330,6 +340,7 @@ func TestEveryEventInEveryState(t *testing.T) {
 	exploreTransitions(t, Record{ID: "x"}, listVariants(), visit)
 	exploreTransitions(t, Record{ID: "x"}, listFlowVariants(), visit)
 	exploreTransitions(t, Record{ID: "x"}, listRoundVariants(), visit)
+	exploreTransitions(t, Record{ID: "x"}, listShrinkVariants(), visit)
 	exploreTransitions(t, Record{ID: "x", Kind: "k", State: Failed, Flow: Flow{Undo: Undo{Done: true}}}, listRoundVariants(), visit)
 	exploreTransitions(t, Record{ID: "x", Kind: "k", State: Waiting}, []variant{constant("identify", Identify{own})}, visit)
 	exploreTransitions(t, Record{ID: "x", Kind: "k", State: Failed}, listRoundVariants(), visit)

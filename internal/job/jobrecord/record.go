@@ -107,9 +107,9 @@ type Record struct {
 
 	Created  int64     `json:"created,omitempty"` // in Unix milliseconds
 	Attempts []Attempt `json:"attempts,omitempty"`
-	// Ended is when an awaited job has ended, in Unix microseconds.
+	// Ended is when an awaited or shrunk job has ended, in Unix microseconds.
 	Ended int64 `json:"ended,omitempty"`
-	// EndRevision is the revision with which the job has ended, if it is retained for longer because of [Extend].
+	// EndRevision is the revision with which the job has ended, if [Extend] or [Shrink] has rewritten it since.
 	EndRevision uint64 `json:"end_revision,omitempty"`
 
 	// Series is set if the record is not a job, but the pointer of a series.

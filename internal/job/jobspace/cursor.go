@@ -15,58 +15,82 @@ const (
 )
 
 // cursor is the progress of the sweep, which the nodes share through an entry of the bucket. Entries are stored in the
-// order of their last change, so a sweep that walks up the sequences meets the oldest finished jobs first. The times are
+// order of their last change, so a pass that walks up the sequences meets the oldest finished jobs first. The times are
 // those of the server.
 type cursor struct {
-	Next    uint64 `json:"next"`              // the lowest sequence that has not been decided
-	Claimed bool   `json:"claimed,omitempty"` // whether a node is in the middle of a round
+	position           // of the pass that removes jobs
+	Shrinking position `json:"shrinking,omitzero"` // of the pass that shrinks them
+	Young     young    `json:"young,omitzero"`
+
+	Claimed bool `json:"claimed,omitempty"` // whether a node is in the middle of a round
+
+	Horizon       time.Time `json:"horizon,omitzero"`        // when the youngest job that was removed had finished
+	ShrunkHorizon time.Time `json:"shrunk_horizon,omitzero"` // the same for the jobs that were shrunk
+	Limit         int64     `json:"limit,omitempty"`         // of the bucket, when a job was last removed or shrunk
+}
+
+// position is how far one pass has come.
+type position struct {
+	Next uint64 `json:"next"` // the lowest sequence that has not been decided
 
 	Postponed   uint64    `json:"postponed,omitempty"`   // the lowest sequence that has to be visited again, or 0
 	PostponedAt time.Time `json:"postponed_at,omitzero"` // when that was decided
 	Kept        int       `json:"kept,omitempty"`        // how many entries from there to Next have stayed
-
-	Horizon time.Time `json:"horizon,omitzero"` // when the youngest job that was removed had finished
-	Limit   int64     `json:"limit,omitempty"`  // of the bucket, when a job was last removed
 }
 
 // rewindIfDue returns to the postponed entries if enough time has passed.
-func (c *cursor) rewindIfDue(now time.Time) {
-	if c.Postponed != 0 && now.Sub(c.PostponedAt) >= max(time.Second, time.Duration(c.Kept)*revisitCost) {
-		c.Next = c.Postponed
-		c.Postponed, c.PostponedAt, c.Kept = 0, time.Time{}, 0
+func (p *position) rewindIfDue(now time.Time) {
+	if p.Postponed != 0 && now.Sub(p.PostponedAt) >= max(time.Second, time.Duration(p.Kept)*revisitCost) {
+		*p = position{Next: p.Postponed}
 	}
 }
 
-// advance moves the cursor past an entry.
-func (c *cursor) advance(e entry, v verdict, u usage) {
-	c.Next = e.seq + 1
-	if v == postpone && c.Postponed == 0 {
-		c.Postponed, c.PostponedAt = e.seq, u.now
+// advance moves the position past an entry.
+func (p *position) advance(e entry, v verdict, u usage) {
+	p.Next = e.seq + 1
+	if v == postpone && p.Postponed == 0 {
+		p.Postponed, p.PostponedAt = e.seq, u.now
 	}
-	if v != remove && c.Postponed != 0 {
-		c.Kept++
-	}
-	if v == remove && e.class == finishedJob {
-		c.Limit = u.limit
-		if e.stored.After(c.Horizon) {
-			c.Horizon = e.stored
-		}
+	if v != remove && p.Postponed != 0 {
+		p.Kept++
 	}
 }
 
-// Retention describes how long finished jobs are really kept.
+// noteLoss records that an entry was shrunk or removed.
+func (c *cursor) noteLoss(e entry, keptID bool, u usage) {
+	if e.class != finishedJob {
+		return
+	}
+	horizon := &c.Horizon
+	if keptID {
+		horizon = &c.ShrunkHorizon
+	}
+
+	c.Limit = u.limit
+	if e.ended.After(*horizon) {
+		*horizon = e.ended
+	}
+}
+
+// Retention describes how long finished jobs are really kept. The ages are at most jobrecord.FinalRetention.
 type Retention struct {
-	// Effective is the age up to which no finished job is missing. It is at most jobrecord.FinalRetention.
+	// Effective is the age up to which no finished job is missing or has been shrunk.
 	Effective time.Duration
-	// Shortened reports that jobs were removed early, and that the bucket has not been enlarged since.
+	// OfIDs is the age up to which none is missing.
+	OfIDs time.Duration
+	// Shortened reports that jobs were shrunk or removed early, and that the bucket has not been enlarged since.
 	Shortened bool
 }
 
+// ForgetsIDs reports whether the retention is shortened by removing jobs, and not only by shrinking them.
+func (r Retention) ForgetsIDs() bool { return r.Shortened && r.OfIDs < jobrecord.FinalRetention }
+
 func (c *cursor) retention(u usage) Retention {
-	age := u.now.Sub(c.Horizon)
-	if age >= jobrecord.FinalRetention {
-		return Retention{Effective: jobrecord.FinalRetention}
-	}
+	r := Retention{OfIDs: min(u.now.Sub(c.Horizon), jobrecord.FinalRetention)}
+	r.Effective = min(u.now.Sub(c.ShrunkHorizon), r.OfIDs)
+
 	// A limit on messages makes the limit in bytes vary a little.
-	return Retention{Effective: age, Shortened: u.limit-u.limit/16 <= c.Limit}
+	isEnlarged := u.limit-u.limit/16 > c.Limit
+	r.Shortened = r.Effective < jobrecord.FinalRetention && !isEnlarged
+	return r
 }

@@ -38,14 +38,17 @@ type entry struct {
 	seq     uint64
 	size    int64
 	stored  time.Time
+	ended   time.Time // of a finished job. It precedes stored if the record was rewritten.
 	class   class
 	related []string // keys of records
+
+	shrinking *shrinking // nil unless the entry is a large finished job
 }
 
 // classify describes a message of the bucket. Whatever it does not understand is needed.
 func classify(m read.Message, now time.Time) entry {
 	key := m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]
-	e := entry{key: key, seq: m.Seq, size: int64(len(m.Data)) + entryOverhead, stored: m.Time}
+	e := entry{key: key, seq: m.Seq, size: int64(len(m.Data)) + entryOverhead, stored: m.Time, ended: m.Time}
 	if wire.IsJobReplacedKey(key) {
 		if r, err := jobrecord.Decode(m.Data); err == nil {
 			e.class, e.related = classifyOutcome(&r)
@@ -56,6 +59,9 @@ func classify(m read.Message, now time.Time) entry {
 		e.class = indexSegment
 	} else if r, err := jobrecord.Decode(m.Data); err == nil && wire.IsJobKey(key) && !r.Keep.After(now) {
 		e.class, e.related = classifyRecord(&r)
+		if e.class == finishedJob {
+			e.describeFinished(m, &r, now)
+		}
 	}
 	return e
 }
@@ -155,7 +161,7 @@ func (p *planner) judge(e entry) verdict {
 		r := p.relatives[key]
 		switch {
 		case p.removed[key]:
-		case e.class == attachment && r.exists, r.mayRun && !r.collected[e.key] && !e.stored.Before(r.collectedUntil):
+		case e.class == attachment && r.exists, r.mayRun && !r.collected[e.key] && !e.ended.Before(r.collectedUntil):
 			return postpone
 		}
 	}

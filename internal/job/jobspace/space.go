@@ -38,6 +38,8 @@ type Config struct {
 	Log *slog.Logger
 	// NoProvision forbids raising the limit of the bucket.
 	NoProvision bool
+	// BeginWrite, if set, is called before a shrunk record is written. Its result is called with the new revision.
+	BeginWrite func(r *jobrecord.Record, now time.Time) (written func(revision uint64))
 }
 
 // Space is one node's view of the capacity of the bucket. It is safe for concurrent use. It does not need to be closed.
@@ -65,7 +67,10 @@ func New(cfg Config) *Space {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	b := &bucket{nc: cfg.NC, cluster: cfg.Cluster}
+	if cfg.BeginWrite == nil {
+		cfg.BeginWrite = func(*jobrecord.Record, time.Time) func(uint64) { return func(uint64) {} }
+	}
+	b := &bucket{nc: cfg.NC, cluster: cfg.Cluster, beginWrite: cfg.BeginWrite}
 	return &Space{
 		cfg: cfg, bucket: b, wake: make(chan struct{}, 1), ballast: ballast.Ballast{NC: cfg.NC, Cluster: cfg.Cluster},
 		sweeper: sweeper{bucket: b, log: cfg.Log}, ledger: ledger{usage: usage{limit: assumedLimit}},

@@ -24,8 +24,8 @@ const (
 	segmentsPerCall = 256
 )
 
-// sweeper removes entries from the bucket. Nodes take turns by claiming the cursor. The claim only saves work: an entry is
-// removed by its sequence, so nodes that sweep concurrently cannot remove a record that has been replaced.
+// sweeper shrinks and removes entries of the bucket. Nodes take turns by claiming the cursor. The claim only saves work: an
+// entry is changed by its sequence, so nodes that sweep concurrently cannot harm a record that has been replaced.
 type sweeper struct {
 	bucket *bucket
 	log    *slog.Logger
@@ -42,7 +42,7 @@ type sweeper struct {
 	noSegments  time.Time // when it last reached the beginning of the bucket
 }
 
-// runRound works towards removing need bytes of finished jobs for a short time. It reports whether it is worth measuring
+// runRound works towards freeing need bytes of finished jobs for a short time. It reports whether it is worth measuring
 // the bucket again, because there is progress on this node or another.
 func (s *sweeper) runRound(ctx context.Context, u usage, need int64) bool {
 	progress, _ := s.rounds.Do(ctx, struct{}{}, func() (bool, error) {
@@ -71,59 +71,59 @@ func (s *sweeper) claimAndSweep(ctx context.Context, u usage, need int64) (progr
 		return natsio.Sleep(ctx, claimPollDelay), nil
 	}
 	c.rewindIfDue(u.now)
-	first, found, err := s.bucket.readFirst(ctx, c.Next)
-	if err != nil || !found || u.now.Sub(first.Time) < minAge {
+	c.Shrinking.rewindIfDue(u.now)
+	if hasWork, err := s.hasWork(ctx, &c, u, need); !hasWork {
 		return false, err
 	}
-	c.Next, c.Claimed = first.Seq, true
+
+	c.Claimed = true
 	revision := stored.Seq
 	if err := s.bucket.writeCursor(ctx, c, &revision); natsio.IsRevisionConflict(err) {
 		return natsio.Sleep(ctx, claimPollDelay), nil
 	}
-	before := c
-	err = s.removeEntries(ctx, &c, u, need)
-	if r := c.retention(u); r.Shortened && !before.retention(u).Shortened {
-		s.log.Warn("the jobs bucket is nearly full, so the oldest finished jobs are removed early, "+
-			"and their IDs can be started again: enlarge the bucket to keep them for 24 hours",
-			"retention", r.Effective.Round(time.Second), "fix", fmt.Sprint("catga streams set jobs --max-bytes ", 2*u.capacity), risk.Attr())
-	}
+
+	r := round{bucket: s.bucket, stride: &s.stride, cursor: c, usage: u, need: need}
+	isCutShort, err := r.run(ctx)
+	s.warnOfLoss(c.retention(u), r.cursor.retention(u), u)
+
+	c = r.cursor
 	c.Claimed, s.unsaved = false, nil
 	if err := s.bucket.writeCursor(ctx, c, &revision); err != nil && !natsio.IsRevisionConflict(err) {
-		s.unsaved = new(c)
+		s.unsaved = &c
 	}
-	return c.Next > before.Next, err
+	return isCutShort || r.need < need, err
 }
 
-// removeEntries advances c until it has removed need bytes, has reached the entries that are too young, or the round is
-// over. After an error, c is at the beginning of the batch that has failed.
-func (s *sweeper) removeEntries(ctx context.Context, c *cursor, u usage, need int64) error {
-	p := planner{relatives: map[string]relative{}, removed: map[string]bool{}}
-	for begin, more := time.Now(), true; more && time.Since(begin) < roundDuration; {
-		batch, err := s.bucket.scan(ctx, c.Next, &s.stride, u.now)
-		if err == nil {
-			err = s.bucket.readRelatives(ctx, batch, p.relatives)
-		}
-		if err != nil || len(batch) == 0 {
-			return err
-		}
-		next := *c
-		var doomed []entry
-		for _, e := range batch {
-			if more = need > 0 && u.now.Sub(e.stored) >= minAge; !more {
-				break
-			}
-			v := p.decide(e)
-			if next.advance(e, v, u); v == remove {
-				doomed = append(doomed, e)
-				need -= e.size
-			}
-		}
-		if err := flight.ForEach(maxRequests, len(doomed), func(i int) error { return s.bucket.remove(ctx, doomed[i]) }); err != nil {
-			return err
-		}
-		*c = next
+// hasWork reports whether a pass would meet an entry that is old enough, so that a round is worth its two writes.
+func (s *sweeper) hasWork(ctx context.Context, c *cursor, u usage, need int64) (bool, error) {
+	passes := []uint64{c.Shrinking.Next}
+	if c.mayForget(u, need) > 0 {
+		passes = append(passes, c.Next)
 	}
-	return nil
+	for _, next := range passes {
+		first, found, err := s.bucket.readFirst(ctx, next)
+		if err != nil {
+			return false, err
+		}
+		if found && u.now.Sub(first.Time) >= minAge {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+func (s *sweeper) warnOfLoss(before, after Retention, u usage) {
+	fix := fmt.Sprint("catga streams set jobs --max-bytes ", 2*u.capacity)
+	switch {
+	case after.ForgetsIDs() && !before.ForgetsIDs():
+		s.log.Warn("the jobs bucket is nearly full, so the oldest finished jobs are removed early, "+
+			"and their IDs can be started again: enlarge the bucket to keep them for 24 hours",
+			"retention", after.OfIDs.Round(time.Second), "fix", fix, risk.Attr())
+	case after.Shortened && !before.Shortened:
+		s.log.Warn("the jobs bucket is nearly full, so the results and inputs of the oldest large finished jobs are dropped: "+
+			"enlarge the bucket to keep them for 24 hours",
+			"retention", after.Effective.Round(time.Second), "fix", fix, risk.Attr())
+	}
 }
 
 // removeSegments removes about need bytes of the index, newest first, and reports whether it has removed any. It is the

@@ -28,11 +28,12 @@ const (
 
 // The thresholds of the bucket are counted in parts of its limit.
 const (
-	allParts   = 32
-	roomyParts = 4
-	sweptParts = 28
-	tightParts = 29
-	fullParts  = 31
+	allParts    = 32
+	roomyParts  = 4
+	sweptParts  = 28
+	tightParts  = 29
+	urgentParts = 30
+	fullParts   = 31
 )
 
 // padding returns the space that a record needs for its outcome, unless the job has run or its input provides that space.
@@ -91,8 +92,16 @@ func (u usage) backlogProbe() uint64 {
 	return u.lastSeq - min(entries, u.lastSeq)
 }
 
-// isTight reports whether it is time to remove finished jobs.
+// isTight reports whether it is time to shrink or remove finished jobs.
 func (u usage) isTight() bool { return u.bytes > u.limit/allParts*tightParts }
+
+// isDense reports whether the entries are small on average. A full bucket then holds over a million of them per GiB.
+func (u usage) isDense() bool { return u.bytes <= u.entries*maxSmallBytes }
+
+// isUrgent reports whether a write is waiting for need bytes, or soon will be.
+func (u usage) isUrgent(need int64) bool {
+	return need > u.excess() || u.bytes > u.limit/allParts*urgentParts
+}
 
 // excess returns how many bytes a sweep has to remove.
 func (u usage) excess() int64 { return u.bytes - u.limit/allParts*sweptParts }
