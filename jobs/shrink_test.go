@@ -112,7 +112,9 @@ func TestLargeResultsDisplaceNoID(t *testing.T) {
 
 		diagnosis, err := dashboard.Inspect(b.web).Doctor(ctx)
 		b.must(err)
-		saysSo := func(c dashboard.Check) bool { return c.Code == "job_retention" && strings.Contains(c.Found, "keeps its ID") }
+		saysSo := func(c dashboard.Check) bool {
+			return c.Code == "job_retention" && strings.Contains(c.Found, "keeps its ID")
+		}
 		if !slices.ContainsFunc(diagnosis.Checks, saysSo) || b.warnings.Load() > 0 {
 			b.t.Errorf("got %d warnings about removed jobs and the checks %+v, want only a hint about results", b.warnings.Load(), diagnosis.Checks)
 		}

@@ -43,7 +43,7 @@ var verdicts = []error{
 	cluster.ErrNotQueued, cluster.ErrNotOffline, cluster.ErrNoSubscription, cluster.ErrRemoved, cluster.ErrWouldDiscard,
 	cluster.ErrServerTooOld, cluster.ErrNoJetStream, cluster.ErrDenied, cluster.ErrMissing, cluster.ErrDiffers,
 	state.ErrNotFound, state.ErrFenced, jobs.ErrNotFound, jobs.ErrCanceled, jobs.ErrEnded, jobs.ErrNoInput,
-	jobs.ErrNotEnded, jobs.ErrNotRetryable, jobs.ErrTimeout,
+	jobs.ErrNoResult, jobs.ErrNotEnded, jobs.ErrNotRetryable, jobs.ErrTimeout,
 }
 
 // judge returns the rule that a call has broken, or "".

@@ -85,20 +85,26 @@ func TestPowerCutsLoseNoValue(t *testing.T) {
 // the removal of a block.
 func TestPowerCutsLoseNoJobOnAPlainServer(t *testing.T) {
 	natstest.Scenario(t)
-	v := newVictim(newMachines(t, 1)[0], jobsOnPlainServer, wire.Cluster("shop").Stream(wire.Jobs), "")
-
+	const cutsPerStore = 5 // The backlog grows with each round, and would fill the queue.
 	random := newRand(t, 0)
-	for range *rounds {
-		v.start()
-		v.awaitAcknowledgement()
-		v.stopAtChange(filepath.Join(v.streamDir, "msgs"), onDelete, 1+random.IntN(3))
-		v.cutPower(true)
-	}
 
-	v.start()
-	v.awaitAcknowledgement()
-	v.stop(os.Kill)
-	t.Logf("%d aimed power cuts, with %d started jobs", *rounds, len(v.acknowledged))
+	for first := 0; first < *rounds && !t.Failed(); first += cutsPerStore {
+		t.Run(fmt.Sprint("from cut ", first+1), func(t *testing.T) {
+			v := newVictim(newMachines(t, 1)[0], jobsOnPlainServer, wire.Cluster("shop").Stream(wire.Jobs), "")
+			cuts := min(cutsPerStore, *rounds-first)
+			for range cuts {
+				v.start()
+				v.awaitAcknowledgement()
+				v.stopAtChange(filepath.Join(v.streamDir, "msgs"), onDelete, 1+random.IntN(3))
+				v.cutPower(true)
+			}
+
+			v.start()
+			v.awaitAcknowledgement()
+			v.stop(os.Kill)
+			t.Logf("%d aimed power cuts, with %d started jobs", cuts, len(v.acknowledged))
+		})
+	}
 }
 
 // victim runs overwriteForever on a file system of its own.

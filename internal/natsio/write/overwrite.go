@@ -54,8 +54,7 @@ func (g *overwriteGuard) allows(ctx context.Context, nc *nats.Conn, ms []*nats.M
 	return v.isSafe
 }
 
-// excludes reports whether m is known to rule out a batch. It would then wait for a group in vain, and cost the other writes
-// of that group their batch. It makes no request.
+// excludes reports whether m is known to rule out a batch for any group that it joins. It makes no request.
 func (g *overwriteGuard) excludes(nc *nats.Conn, m *nats.Msg) bool {
 	v := g.findCurrent(nc)
 	return v != nil && !v.isSafe && overwrites(m)
