@@ -27,7 +27,7 @@ func listRules() []rule {
 		backlogRules, membershipRules, retirementRules, callRules, lockRules, logRules, endingRules, cartRules, rerunRules,
 		outboxRules, repeatedRowRules,
 		ownerRules, presenceRules, rushRules, revivalRules, churnRules, transactionRules, expiryRules,
-		stateSendRules, fallingDueRules)
+		stateSendRules, fallingDueRules, floodRules, windowRules)
 }
 
 // checker applies the rules to a history.

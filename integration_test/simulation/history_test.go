@@ -57,6 +57,8 @@ type history struct {
 	laggardLoss   *laggardLoss
 	catchUpLoss   *catchUpLoss
 	revival       *revival
+	flood         *flood
+	windowRestart *windowRestart
 	dueChanges    []*dueChange
 	churn         churnHistory
 	missedNotices []missedNotice

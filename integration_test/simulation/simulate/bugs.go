@@ -12,6 +12,7 @@ var bugs = slices.Concat(
 	deliveryBugs,
 	endingBugs,
 	fallingDueBugs,
+	keepingBugs,
 	rerunBugs,
 	limitBugs,
 	shareBugs,

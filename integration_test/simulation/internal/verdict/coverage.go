@@ -12,6 +12,7 @@ func ListProofs() []Proof {
 	return []Proof{
 		{"If `Send` returns nil", "lost-message", "retry-not-stored"},
 		{"After `ErrNotDelivered`", "refused-but-runs", "stored-but-refused"},
+		{"An ID is deduplicated across a restart", "id-forgotten", "handled-messages-purged"},
 		{"A full queue rejects", "lost-message", "due-message-lost"},
 		{"A delayed message is delivered", "runs-early", "delay-halved"},
 		{"that it replaces is falling due", "due-change-lost", "barrier-skipped"},
@@ -35,7 +36,8 @@ func ListProofs() []Proof {
 		{"`SharedLimit` is full", "full-pool-holds", "full-pool-pulls"},
 		{"A paused lane", "paused-lane-runs", "busy-lane-ignores-pause"},
 		{"Each consumer group handles", "lost-event", "failed-event-finished"},
-		{"A group that is down", "stalls-after-send", "pause-reaches-all-groups"},
+		{"A full stream removes no event", "full-stream-loses", "subscription-holds-nothing"},
+		{"a group that is down", "stalls-after-send", "pause-reaches-all-groups"},
 		{"`RewindGroup` delivers", "rewind-misses", "rewind-skips-one"},
 		{"causes no event to be repeated", "skipped-event-runs", "skip-not-fenced"},
 		{"All followers of a topic", "follower-differs", "follower-ignores-gap"},
