@@ -18,7 +18,6 @@ const (
 var differences = []difference{
 	{"crash and failover", "To All JobTo", "not handled", pinned},
 	{"long handler and crash", "To All JobTo", "not handled", pinned},
-	{"full stream", "Event", "it was accepted", "a slow group must not block publishers, so the oldest events are evicted"},
 	{"expiry", "To JobTo", "within the hour", "a mailbox expires with its node, after Config.Forget"},
 	{"expiry", "All Event", "the dead letters are []", keptByTime},
 	{"expiry and pause", "To JobTo", "the dead letters are", "a mailbox expires with its node, after Config.Forget"},

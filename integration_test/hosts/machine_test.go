@@ -353,7 +353,8 @@ func (l *life) remaining(ctx context.Context) string {
 		if err != nil {
 			return err.Error()
 		}
-		if n := s.CachedInfo().State.Msgs; n > 0 {
+		isSpared := name != plainStream && isHandled(ctx, s) // Messages with IDs stay for the deduplication window.
+		if n := s.CachedInfo().State.Msgs; n > 0 && !isSpared {
 			rest = append(rest, fmt.Sprintf("%d in %s %v", n, name, describeConsumers(ctx, s)))
 		}
 	}
@@ -371,6 +372,17 @@ func (l *life) remaining(ctx context.Context) string {
 		return err.Error()
 	}
 	return strings.Join(rest, ", ")
+}
+
+// isHandled reports whether a stream has consumers, and none of them has a message left.
+func isHandled(ctx context.Context, s jetstream.Stream) bool {
+	consumers := s.ListConsumers(ctx)
+	count, left := 0, 0
+	for c := range consumers.Info() {
+		count++
+		left += int(c.NumPending) + c.NumAckPending
+	}
+	return consumers.Err() == nil && count > 0 && left == 0
 }
 
 // describeConsumers tells messages that are unhandled from those that were only not purged.
