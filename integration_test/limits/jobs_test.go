@@ -282,7 +282,7 @@ func TestFinishedJobsMakeRoomOnThreeServers(t *testing.T) {
 	run(0, 550)
 	time.Sleep(2 * time.Minute) // Younger jobs are spared.
 	run(550, 1050)
-	if _, err := jobs.Get(s.ctx, s.web, "0"); !errors.Is(err, jobs.ErrNotFound) || s.limit() != 1<<20 {
+	if _, err := jobs.Result[string](s.ctx, s.web, "0"); !errors.Is(err, jobs.ErrNoResult) || s.limit() != 1<<20 {
 		t.Errorf("the oldest job: %v; the limit is %d", err, s.limit())
 	}
 }

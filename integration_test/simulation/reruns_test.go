@@ -151,7 +151,8 @@ func (k *checker) checkReplacementsRun() {
 
 func (k *checker) checkKeptInputs() {
 	for _, c := range k.findCalls(is(program.Replace)) {
-		if c.job.State != "" && k.finds(errors.Is(c.err, jobs.ErrNoInput)) {
+		mayBeShrunk := k.mayBeRemovedEarly(0, 0, c.end.at)
+		if c.job.State != "" && !mayBeShrunk && k.finds(errors.Is(c.err, jobs.ErrNoInput)) {
 			k.fail("%s is %s at %v, and has no input", c.Name, c.job.State, c.end)
 		}
 	}
