@@ -48,7 +48,7 @@ func overwriteForever(workload string) {
 	ctx := context.Background()
 	cfg := must(embedded.ConfigFromEnv())
 	if workload == jobsOnPlainServer {
-		runSleepingJobs(ctx, must(jetstream.New(startPlainServer(ctx, cfg))))
+		runRestlessJobs(ctx, must(jetstream.New(startPlainServer(ctx, cfg))))
 		return
 	}
 
@@ -160,8 +160,8 @@ func joinBesideJobs(ctx context.Context, js jetstream.JetStream) *cluster.Node {
 	}
 }
 
-// runSleepingJobs starts waves of jobs that wake up together. The version of a job is 1 if its record exists.
-func runSleepingJobs(ctx context.Context, js jetstream.JetStream) {
+// reportRecoveredJobs gives the version 1 to each job whose record exists.
+func reportRecoveredJobs(ctx context.Context, js jetstream.JetStream) {
 	found := map[string]int{}
 	stream, err := js.Stream(ctx, wire.Cluster("shop").Stream(wire.Jobs))
 	if !errors.Is(err, jetstream.ErrStreamNotFound) { // The first run has none.
@@ -170,6 +170,40 @@ func runSleepingJobs(ctx context.Context, js jetstream.JetStream) {
 		}
 	}
 	natstest.Report(versionReport{Versions: found})
+}
+
+// runRestlessJobs starts one wave of jobs that keep waking up together. Their long IDs and the small blocks of a small bucket
+// make the server delete a block about once per wave of writes, however slowly it syncs.
+func runRestlessJobs(ctx context.Context, js jetstream.JetStream) {
+	reportRecoveredJobs(ctx, js)
+
+	node := must(cluster.New(js.Conn(), cluster.Config{
+		Cluster: "shop", Streams: map[string]cluster.StreamLimits{"jobs": {MaxBytes: 4 << 20}}, Log: slog.New(slog.DiscardHandler),
+	}))
+	jobs.Handle(node, func(ctx context.Context, _ *cluster.Msg[reminder]) (string, error) {
+		for n := 0; ; n++ {
+			if err := jobs.Sleep(ctx, fmt.Sprint(n), time.Second); err != nil {
+				return "", err
+			}
+		}
+	}, cluster.Concurrency(256))
+	must(0, node.Join(ctx))
+
+	started := map[string]int{}
+	var items []jobs.BatchItem
+	for range jobsPerWave {
+		id := rand.Text() + strings.Repeat("x", overwrittenBytes)
+		started[wire.JobKey(id)] = 1
+		items = append(items, jobs.BatchItem{ID: id, Message: reminder{}})
+	}
+	must(0, jobs.StartBatch(ctx, node, items))
+	natstest.Report(versionReport{started, true})
+	select {}
+}
+
+// runSleepingJobs starts waves of jobs that wake up together.
+func runSleepingJobs(ctx context.Context, js jetstream.JetStream) {
+	reportRecoveredJobs(ctx, js)
 
 	node := joinBesideJobs(ctx, js)
 	for range time.Tick(time.Second) {

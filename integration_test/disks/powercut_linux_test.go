@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -85,24 +86,17 @@ func TestPowerCutsLoseNoValue(t *testing.T) {
 // the removal of a block.
 func TestPowerCutsLoseNoJobOnAPlainServer(t *testing.T) {
 	natstest.Scenario(t)
-	const cutsPerStore = 5 // The backlog grows with each round, and would fill the queue.
-	random := newRand(t, 0)
-
-	for first := 0; first < *rounds && !t.Failed(); first += cutsPerStore {
-		t.Run(fmt.Sprint("from cut ", first+1), func(t *testing.T) {
+	for round := range *rounds {
+		t.Run(fmt.Sprint("cut ", round+1), func(t *testing.T) {
+			t.Parallel()
 			v := newVictim(newMachines(t, 1)[0], jobsOnPlainServer, wire.Cluster("shop").Stream(wire.Jobs), "")
-			cuts := min(cutsPerStore, *rounds-first)
-			for range cuts {
-				v.start()
-				v.awaitAcknowledgement()
-				v.stopAtChange(filepath.Join(v.streamDir, "msgs"), onDelete, 1+random.IntN(3))
-				v.cutPower(true)
-			}
-
 			v.start()
 			v.awaitAcknowledgement()
-			v.stop(os.Kill)
-			t.Logf("%d aimed power cuts, with %d started jobs", cuts, len(v.acknowledged))
+			v.stopAtChange(filepath.Join(v.streamDir, "msgs"), onDelete, 1+round%3)
+			v.cutPower(true)
+
+			v.start()
+			v.await("the report of the recovered jobs", v.hasRecovered.Load)
 		})
 	}
 }
@@ -116,6 +110,8 @@ type victim struct {
 	mu           sync.Mutex
 	acknowledged map[string]int
 	isWriting    bool // The latest process has reported an acknowledgement.
+
+	hasRecovered atomic.Bool // The first report of the latest process has been checked.
 }
 
 func newVictim(m *machine, workload, stream, key string) *victim {
@@ -145,6 +141,7 @@ func (v *victim) start() {
 	v.log = new(natstest.Transcript)
 	cmd.Stderr = v.log
 
+	v.hasRecovered.Store(false)
 	v.mu.Lock()
 	v.isWriting = false
 	v.mu.Unlock()
@@ -161,6 +158,7 @@ func (v *victim) checkReport(r versionReport) {
 		return
 	}
 
+	defer v.hasRecovered.Store(true)
 	lost := 0
 	for key, version := range v.acknowledged {
 		if r.Versions[key] < version {
