@@ -120,7 +120,7 @@ func TestResumedJobSeesTheSimulatedTime(t *testing.T) {
 	})
 }
 
-func TestAwaitedJobIsRemovedOnceItsWaiterIsDone(t *testing.T) {
+func TestAwaitedJobIsShrunkOnceItsWaiterIsDone(t *testing.T) {
 	natstest.Heavy(t)
 	runWithSmallBucket(t, func(b *smallBucket) {
 		b.startWorker(strings.Repeat("x", 40<<10))
@@ -130,8 +130,10 @@ func TestAwaitedJobIsRemovedOnceItsWaiterIsDone(t *testing.T) {
 		start(b.t, b.web, "a", row{}, cluster.After(time.Second))
 		start(b.t, b.web, "b", row{}, cluster.After(2*time.Second))
 		startFlows(b.t, b.web, cluster.Any(), "waiter")
-		time.Sleep(3 * time.Minute)      // Younger jobs are never removed.
-		for i := 0; b.exists("a"); i++ { // If the job stays, the bucket refuses one of these.
+		time.Sleep(3 * time.Minute) // Younger jobs are never shrunk.
+
+		// If the result stays, the bucket refuses one of these jobs.
+		for i := 0; !b.inspect("a").ResultDropped; i++ {
 			b.run(rowID(i))
 			time.Sleep(time.Second) // The bucket is measured again.
 		}
