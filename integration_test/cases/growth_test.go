@@ -1,9 +1,12 @@
 package cases_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -104,16 +107,13 @@ func storeBulk(ctx context.Context, n *cluster.Node, i int) error {
 }
 
 func TestStreamsGrowAsTheyFill(t *testing.T) {
-	sendTo := func(to cluster.Target, opts ...cluster.SendOption) func(context.Context, *cluster.Node, int) error {
-		return func(ctx context.Context, n *cluster.Node, _ int) error { return n.Send(ctx, to, newBulk(), opts...) }
+	sendTo := func(to cluster.Target) func(context.Context, *cluster.Node, int) error {
+		return func(ctx context.Context, n *cluster.Node, _ int) error { return n.Send(ctx, to, newBulk()) }
 	}
 	writers := map[string]func(context.Context, *cluster.Node, int) error{
 		"work":            sendTo(cluster.Any()),
 		"keys":            sendTo(cluster.Key("k")),
-		"later":           sendTo(cluster.Any(), cluster.After(time.Hour)),
-		"topics":          sendTo(cluster.Topic("news")),
 		"state.documents": storeBulk,
-		"events":          func(ctx context.Context, n *cluster.Node, _ int) error { return n.Publish(ctx, newBulk()) },
 		"dead": func(ctx context.Context, n *cluster.Node, _ int) error {
 			return n.Send(ctx, cluster.Any(), rejected(newBulk()))
 		},
@@ -156,15 +156,10 @@ func TestStreamsGrowAsTheyFill(t *testing.T) {
 
 // A stream that is created on first use already exists for later nodes, which therefore never provision it.
 func TestStreamsGrowForLaterNodes(t *testing.T) {
-	start := func(ctx context.Context, n *cluster.Node, i int, m cluster.Message) error {
-		return jobs.Start(ctx, n, fmt.Sprint("job-", i), cluster.Any(), m)
-	}
 	writers := map[string]func(context.Context, *cluster.Node, int) error{
 		"jobs": func(ctx context.Context, n *cluster.Node, i int) error {
-			return errors.Join(start(ctx, n, i, bulkJob{}), errorOf(jobs.Result[string](ctx, n, fmt.Sprint("job-", i))))
-		},
-		"waits": func(ctx context.Context, n *cluster.Node, i int) error {
-			return start(ctx, n, i, sleepingBulk(newBulk()))
+			id := fmt.Sprint("job-", i)
+			return errors.Join(jobs.Start(ctx, n, id, cluster.Any(), bulkJob{}), errorOf(jobs.Result[string](ctx, n, id)))
 		},
 		"lanes": func(ctx context.Context, n *cluster.Node, _ int) error {
 			return n.Send(ctx, cluster.Lane("tenant"), tenantBulk(newBulk()))
@@ -177,7 +172,6 @@ func TestStreamsGrowForLaterNodes(t *testing.T) {
 				first := s.join(s.NewLink("first"), cluster.Config{})
 				s.createLanes()
 				check(t, write(t.Context(), first, 0))
-				time.Sleep(time.Second) // The job begins to sleep.
 				check(t, first.Leave(t.Context()))
 
 				const count = bulkCount / 2
@@ -213,11 +207,9 @@ func TestOneBatchCanExceedTheFirstSize(t *testing.T) {
 			batch = append(batch, newBulk())
 		}
 
-		for stream, to := range map[string]cluster.Target{"work": cluster.Any(), "events": cluster.Subscribers()} {
-			check(t, n.SendBatch(t.Context(), to, batch))
-			if got := s.describe(n, stream).Messages; got != bulkCount {
-				t.Errorf("%s holds %d messages, want %d", stream, got, bulkCount)
-			}
+		check(t, n.SendBatch(t.Context(), cluster.Any(), batch))
+		if got := s.describe(n, "work").Messages; got != bulkCount {
+			t.Errorf("the queue holds %d messages, want %d", got, bulkCount)
 		}
 	})
 }
@@ -301,20 +293,133 @@ func TestGrowthSurvivesAKillDuringTheChange(t *testing.T) {
 
 func TestGrowthNeedsNoRequestFarFromTheLimit(t *testing.T) {
 	inCrampedServer(t, func(t *testing.T, s *crampedServer) {
-		n := s.join(s.NewLink("a"), cluster.Config{})
-		check(t, n.Publish(t.Context(), bulk{}))
-		for _, subject := range []string{"$JS.API.STREAM.*.catga_shop_EVENTS", "$JS.API.STREAM.CREATE.*", "$JS.API.STREAM.UPDATE.*"} {
+		// A node with handlers also reads the stream in order to purge it.
+		nc := natstest.Dial(t, "", nats.InProcessServer(s.NewLink("a")))
+		n, err := cluster.New(nc, cluster.Config{Cluster: "shop", Sends: []cluster.Message{bulk{}}})
+		check(t, err)
+		defer n.Close()
+		check(t, n.Observe(t.Context()))
+
+		check(t, n.Send(t.Context(), cluster.Any(), bulk{}))
+		for _, subject := range []string{"$JS.API.STREAM.*.catga_shop_WORK", "$JS.API.STREAM.CREATE.*", "$JS.API.STREAM.UPDATE.*"} {
 			check(t, errorOf(s.Conn().Subscribe(subject, func(*nats.Msg) { s.requests.Add(1) })))
 		}
 		check(t, s.Conn().Flush())
 
 		for range 2000 {
-			check(t, n.Publish(t.Context(), bulk{}))
+			check(t, n.Send(t.Context(), cluster.Any(), bulk{}))
 		}
 		time.Sleep(2 * time.Minute) // The cluster is idle.
 
 		if got := s.requests.Load(); got > 0 {
 			t.Errorf("the node has made %d requests about the stream, want none", got)
 		}
+	})
+}
+
+func TestGrowthIsLogged(t *testing.T) {
+	inCrampedServer(t, func(t *testing.T, s *crampedServer) {
+		var log natstest.Transcript
+		n := s.join(s.NewLink("a"), cluster.Config{Log: slog.New(slog.NewTextHandler(&log, nil))})
+		s.takeStorage(200 << 20)
+
+		if err := fillStore(t, n); !errors.Is(err, cluster.ErrFull) {
+			t.Fatalf("got the error %v, want ErrFull", err)
+		}
+		if log.Count("enlarged a stream") == 0 || log.Count("cannot grow") == 0 {
+			t.Errorf("the node has logged\n%s\nwant the steps, and that the store cannot grow", &log)
+		}
+	})
+}
+
+func (s *crampedServer) takeStorage(bytes int64) {
+	config := jetstream.StreamConfig{Name: "ALSO_TAKEN", Storage: jetstream.MemoryStorage, MaxBytes: bytes}
+	check(s.t, errorOf(s.js.CreateStream(s.t.Context(), config)))
+}
+
+func TestLateStepUndoesNoUpdate(t *testing.T) {
+	for name, limits := range map[string]cluster.StreamLimits{
+		"size":      {MaxBytes: 100 << 20},
+		"retention": {MaxAge: 24 * time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCrampedServer(t, func(t *testing.T, s *crampedServer) {
+				link := s.NewLink("writer")
+				writer := s.join(link, cluster.Config{})
+				operator := s.join(s.NewLink("operator"), cluster.Config{})
+
+				isHeld := make(chan struct{})
+				s.SetTrap(testbed.Trap{
+					Link: link, Effect: testbed.Stall, Duration: 700 * time.Millisecond,
+					Match:    func(p testbed.Publish) bool { return strings.HasPrefix(p.Subject, "$JS.API.STREAM.UPDATE.") },
+					OnStrike: func(*testbed.Link, testbed.Publish) { close(isHeld) },
+				})
+
+				var writing sync.WaitGroup
+				writing.Go(func() {
+					for i := range 75 { // That needs exactly one step.
+						if err := storeBulk(t.Context(), writer, i); err != nil {
+							t.Error(err)
+						}
+					}
+				})
+				<-isHeld
+				check(t, errorOf(operator.Streams().Update(t.Context(), "state.documents", limits)))
+				writing.Wait()
+
+				got := s.describe(operator, "state.documents").Limits
+				if got.MaxBytes != cmp.Or(limits.MaxBytes, got.MaxBytes) || got.MaxAge != cmp.Or(limits.MaxAge, got.MaxAge) {
+					t.Errorf("the store has the limits %+v, want %+v", got, limits)
+				}
+			})
+		})
+	}
+}
+
+// The first operator must not take the change of the second one for a late step.
+func TestConfirmationUndoesNoLaterUpdate(t *testing.T) {
+	inCrampedServer(t, func(t *testing.T, s *crampedServer) {
+		n := s.join(s.NewLink("a"), cluster.Config{})
+		resize := func(size int64) {
+			if _, err := n.Streams().Update(t.Context(), "work", cluster.StreamLimits{MaxBytes: size}); err != nil {
+				t.Error(err)
+			}
+		}
+
+		var first sync.WaitGroup
+		first.Go(func() { resize(20 << 20) })
+		time.Sleep(time.Second) // The first change awaits its confirmation.
+		resize(30 << 20)
+		first.Wait()
+
+		if got := s.describe(n, "work").Limits.MaxBytes; got != 30<<20 {
+			t.Errorf("the queue has %d bytes, want %d", got, 30<<20)
+		}
+	})
+}
+
+// Each node counts only its own writes in flight, so together they can overrun the size.
+func TestConcurrentBurstsAreNotRefused(t *testing.T) {
+	inCrampedServer(t, func(t *testing.T, s *crampedServer) {
+		const nodes, batches, each = 6, 2, 40
+		var senders []*cluster.Node
+		for i := range nodes {
+			senders = append(senders, s.join(s.NewLink(fmt.Sprint(i)), cluster.Config{}))
+		}
+
+		batch := slices.Repeat([]cluster.Message{newBulk()}, each)
+		time.Sleep(time.Minute) // No node has to wait for its first step.
+
+		var all sync.WaitGroup
+		for _, n := range senders {
+			all.Go(func() {
+				for range batches {
+					if err := n.SendBatch(t.Context(), cluster.Any(), batch); err != nil {
+						t.Errorf("SendBatch() = %.300v, want nil", err)
+					}
+				}
+			})
+		}
+		all.Wait()
 	})
 }

@@ -21,10 +21,16 @@ const documentBytes = 500_000
 
 // openDocuments joins a node with default settings, and opens its store.
 func (l *lab) openDocuments() (*cluster.Node, *state.Store[string]) {
-	n := must(cluster.New(natstest.Dial(l, l.url), cluster.Config{Cluster: "shop"}))
+	n := l.joinSender()
+	return n, must(state.Open[string](l.ctx(), n, "documents"))
+}
+
+// joinSender joins a node with default sizes, whose messages of the kind filler stay in the queue.
+func (l *lab) joinSender() *cluster.Node {
+	n := must(cluster.New(natstest.Dial(l, l.url), cluster.Config{Cluster: "shop", Sends: []cluster.Message{filler{}}}))
 	l.Cleanup(func() { _ = n.Close() })
 	l.must(n.Join(l.ctx()))
-	return n, must(state.Open[string](l.ctx(), n, "documents"))
+	return n
 }
 
 func (l *lab) storeDocument(documents *state.Store[string], key string) error {
@@ -54,8 +60,8 @@ func TestNodesGrowStreamsTogether(t *testing.T) {
 					last = n
 					all.Go(func() {
 						for k := range writes {
-							event := filler{strings.Repeat("x", documentBytes)}
-							if err := errors.Join(l.storeDocument(documents, fmt.Sprint(i, ".", k)), n.Publish(l.ctx(), event)); err != nil {
+							sendErr := n.Send(l.ctx(), cluster.Any(), filler{strings.Repeat("x", documentBytes)})
+							if err := errors.Join(sendErr, l.storeDocument(documents, fmt.Sprint(i, ".", k))); err != nil {
 								l.Error(err)
 							}
 						}
@@ -63,7 +69,7 @@ func TestNodesGrowStreamsTogether(t *testing.T) {
 				}
 				all.Wait()
 
-				for _, stream := range []string{"events", "state.documents"} {
+				for _, stream := range []string{"work", "state.documents"} {
 					if got := must(last.Streams().Get(l.ctx(), stream)); got.Messages != nodes*writes {
 						l.Errorf("%s has %d messages in %d bytes, want %d", stream, got.Messages, got.Limits.MaxBytes, nodes*writes)
 					}
@@ -145,5 +151,25 @@ func TestGrowthStopsAtTheSmallestServer(t *testing.T) {
 	for _, name := range []string{"shop", "neighbor"} {
 		other := must(cluster.New(natstest.Dial(t, l.url), cluster.Config{Cluster: name}))
 		l.must(errors.Join(other.Join(l.ctx()), other.Publish(l.ctx(), filler{}), other.Close()))
+	}
+}
+
+// The account has no space for the probe, which would be a tenth stream.
+func TestRefusedProbeDelaysNoSend(t *testing.T) {
+	t.Parallel()
+	const config = "accounts { SHOP { jetstream { max_file: 1GB, max_streams: 9 }, users: [{user: shop}] } }\nno_auth_user: shop"
+	l := &lab{T: t, url: natstest.StartCluster(t, 3, natstest.ConfigText(config)).URL()}
+	n := l.joinSender()
+
+	for {
+		began := time.Now()
+		err := n.Send(l.ctx(), cluster.Any(), filler{strings.Repeat("x", 100_000)})
+		if took := time.Since(began); took > 12*time.Second { // A wait for an election takes 15 s.
+			natstest.Latef(t, "Send() has returned %v after %v", err, took)
+		}
+		if errors.Is(err, cluster.ErrFull) {
+			return
+		}
+		l.must(err)
 	}
 }

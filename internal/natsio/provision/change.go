@@ -28,7 +28,7 @@ var errOutdated = errors.New("somebody else has changed the stream")
 // Change is the only way in which a node edits a stream. It works around two properties of NATS:
 //
 //   - An update is not atomic. Each replica applies it or not, and the client gets only the first reply. The servers are
-//     therefore asked first, as preflight.go describes.
+//     therefore asked first, as preflight.go describes. If that proves nothing, audit.go listens for a refusal.
 //   - An update is unconditional, and replaces the whole configuration. An outdated one restores an old size, and NATS then
 //     discards the messages that exceed it. Every attempt therefore follows a read that finds the stream unchanged.
 type Change struct {
@@ -55,13 +55,19 @@ func (c Change) Apply(ctx context.Context, js jetstream.JetStream, have *jetstre
 			return have, outcome.Ignore(err, ErrUnchanged)
 		}
 
-		err := c.checkServers(ctx, js, have, want)
+		isProven, err := c.checkServers(ctx, js, have, want)
 		isOverruled := c.Force && errors.Is(err, outcome.ErrWouldDiscard)
 		if err != nil && !isOverruled {
 			return nil, err
 		}
 
-		have, err = replaceConfig(ctx, js, have.Config, want)
+		awaitsRefusal := !isProven && !c.Force && access.AllowsSubscription(ctx, js.Conn(), auditSubject)
+		if c.spare > 0 && !isProven && !awaitsRefusal {
+			return nil, fmt.Errorf("%w: NATS has too many servers to check their storage in advance, and reports a refusal only on %s",
+				natsio.ErrDenied, auditSubject)
+		}
+
+		have, err = replaceConfig(ctx, js, have.Config, want, awaitsRefusal)
 		if !errors.Is(err, errOutdated) {
 			return have, err
 		}
@@ -69,8 +75,11 @@ func (c Change) Apply(ctx context.Context, js jetstream.JetStream, have *jetstre
 }
 
 // replaceConfig changes a stream from old to want. If it no longer has old, the result is its state and errOutdated. If a
-// replica refuses to grow, replaceConfig restores the others.
-func replaceConfig(ctx context.Context, js jetstream.JetStream, old, want jetstream.StreamConfig) (*jetstream.StreamInfo, error) {
+// replica refuses the change, replaceConfig restores the others. Only with awaitsRefusal does it notice a refusal that follows
+// the leader's reply.
+func replaceConfig(
+	ctx context.Context, js jetstream.JetStream, old, want jetstream.StreamConfig, awaitsRefusal bool,
+) (*jetstream.StreamInfo, error) {
 	var reply updateReply
 	var changed *jetstream.StreamInfo
 	err := retrySlowRequest(ctx, js, func(ctx context.Context) error {
@@ -83,7 +92,11 @@ func replaceConfig(ctx context.Context, js jetstream.JetStream, old, want jetstr
 			return nil
 		}
 
-		reply, err = requestUpdate(ctx, js, want)
+		if awaitsRefusal {
+			reply, err = requestAuditedUpdate(ctx, js, want)
+		} else {
+			reply, err = requestUpdate(ctx, js, want)
+		}
 		if cannotReserve(err) { // A lack of space looks like an outage, but retrying cannot help.
 			return nil
 		}
@@ -103,17 +116,18 @@ func replaceConfig(ctx context.Context, js jetstream.JetStream, old, want jetstr
 	if reply.Type != replicaRefusalType {
 		return nil, refusal
 	}
-	if err := restoreConfig(ctx, js, old); err != nil {
+	if err := restoreConfig(ctx, js, old, revisionOf(want)); err != nil {
 		return nil, fmt.Errorf("%w; its replicas now differ, so set a size that fits every server: %w", refusal, err)
 	}
 	return nil, refusal
 }
 
-// restoreConfig undoes an update that only some replicas have applied, even if the caller has given up.
-func restoreConfig(ctx context.Context, js jetstream.JetStream, old jetstream.StreamConfig) error {
+// restoreConfig undoes an update that only some replicas have applied, even if the caller has given up. It leaves the stream
+// alone if an operator has replaced the revision of that update.
+func restoreConfig(ctx context.Context, js jetstream.JetStream, old jetstream.StreamConfig, revision int64) error {
 	return retrySlowRequest(context.WithoutCancel(ctx), js, func(ctx context.Context) error {
 		now, err := read.CurrentInfo(ctx, js, old.Name)
-		if err != nil {
+		if err != nil || revisionOf(now.Config) > revision {
 			return err
 		}
 		if old.MaxBytes > 0 && int64(now.State.Bytes) > old.MaxBytes { // NATS would discard what was stored meanwhile.

@@ -50,7 +50,6 @@ func (a *provisioner) listChosenSizes(missing []jetstream.StreamConfig) map[stri
 func (a *provisioner) listClaims(ctx context.Context, missing []jetstream.StreamConfig, q quota, mayGrow bool) (claims []claim) {
 	for _, c := range missing {
 		_, isOurs := a.Cluster.LookupStream(c.Name)
-		isLater := c.Name == a.Cluster.Stream(wire.Later) // The server stores ticks in it while no node runs.
 		mayUpdate := access.Allows(ctx, a.nc, "$JS.API.STREAM.UPDATE."+c.Name)
 
 		claims = append(claims, claim{
@@ -58,7 +57,7 @@ func (a *provisioner) listClaims(ctx context.Context, missing []jetstream.Stream
 			want:        min(a.wantedSize(c), q.perStream),
 			isRequested: a.MaxBytes > 0 || !isOurs, // The user's own streams never grow, because Catga does not write to them.
 			chosen:      a.chosenSize(c),
-			canGrow:     mayGrow && mayUpdate && isOurs && !isLater,
+			canGrow:     mayGrow && mayUpdate && isOurs && !keepsFirstSize(c.Name),
 		})
 	}
 	return claims

@@ -75,12 +75,14 @@ func (a *provisioner) configureStream(c jetstream.StreamConfig, p plan) jetstrea
 
 // setPlannedSize gives a stream its size from the plan. It modifies the metadata.
 func (a *provisioner) setPlannedSize(c *jetstream.StreamConfig, p plan) {
+	c.MaxBytes = p.sizes[c.Name]
 	if _, isOurs := a.Cluster.LookupStream(c.Name); !isOurs {
-		c.MaxBytes = p.sizes[c.Name]
 		return
 	}
 
-	setAutomaticSize(c, p.sizes[c.Name], p.findClaim(c.Name).want)
+	if !keepsFirstSize(c.Name) {
+		setAutomaticSize(c, c.MaxBytes, p.findClaim(c.Name).want)
+	}
 	if p.guess > 0 {
 		c.Metadata[wire.MetadataBudget] = strconv.FormatInt(p.guess, 10)
 	}

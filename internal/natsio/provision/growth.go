@@ -24,9 +24,11 @@ import (
 // A stream that has started below its default size is enlarged by its writers, so an idle cluster makes no request for that.
 
 const (
+	// stepTimeout limits an attempt to give a stream one larger size.
+	stepTimeout = natsio.RequestTimeout
 	// stepInterval is the least time between two steps. By then, the other nodes have given up their attempts at the
 	// previous step, which would shrink the stream if they were applied after the next one.
-	stepInterval = natsio.RequestTimeout
+	stepInterval = stepTimeout
 
 	// A stream that cannot grow is tried again with exponential backoff.
 	firstGrowthBackoff, maxGrowthBackoff = time.Second, time.Minute
@@ -44,7 +46,7 @@ const (
 
 // growingStreams holds the streams that the nodes of a connection may enlarge.
 type growingStreams struct {
-	clusters sync.Map // a *slog.Logger for each wire.Cluster that the connection may provision
+	clusters sync.Map // a *slog.Logger for each wire.Cluster whose streams may grow
 	streams  sync.Map // a *growingStream by name
 	isUsed   atomic.Bool
 }
@@ -53,7 +55,6 @@ type growingStreams struct {
 type growingStream struct {
 	cluster wire.Cluster
 	name    string
-	log     *slog.Logger
 
 	permit  flight.Limiter[struct{}] // One writer at a time reads and enlarges the stream.
 	attempt context.Context          // It is done when the latest attempt at a step has ended. The permit guards it.
@@ -61,17 +62,29 @@ type growingStream struct {
 	mu      sync.Mutex
 	gauge   gauge
 	size    int64
-	seenAt  time.Time // when size was first seen
+	stepAt  time.Time // see lastStep
+	steps   int       // How often a reading has shown a step. Those of concurrent nodes can lower a size, or repeat it.
+	seenAt  time.Time // when the latest step was first seen
 	backoff time.Duration
 	retryAt time.Time
 	// outageEnd is the end of the electionWait, or zero unless an outage has failed the last step.
 	outageEnd time.Time
 }
 
-// allowGrowth lets the writes of a connection enlarge the streams of a cluster. That includes those that the connection
-// never provisions, because another node has created them on first use.
-func allowGrowth(nc *nats.Conn, cluster wire.Cluster, log *slog.Logger) {
-	natsio.StateOf[growingStreams](nc).clusters.LoadOrStore(cluster, log)
+// AllowGrowth lets the writes of a connection enlarge the streams of a cluster. That includes those that the connection
+// never provisions, because another node has created them on first use. Growth is reported to the last log that is not nil.
+func AllowGrowth(nc *nats.Conn, cluster wire.Cluster, log *slog.Logger) {
+	all := natsio.StateOf[growingStreams](nc)
+	if log == nil {
+		all.clusters.LoadOrStore(cluster, slog.New(slog.DiscardHandler))
+		return
+	}
+	all.clusters.Store(cluster, log)
+}
+
+func (s *growingStream) logger(nc *nats.Conn) *slog.Logger {
+	log, _ := natsio.StateOf[growingStreams](nc).clusters.Load(s.cluster)
+	return log.(*slog.Logger)
 }
 
 // watchGrowth takes a reading of a stream. It returns nil unless the connection may enlarge that stream.
@@ -89,13 +102,13 @@ func watchGrowth(nc *nats.Conn, info *jetstream.StreamInfo, incoming int64) (*gr
 
 // add returns nil unless a stream belongs to one of the allowed clusters.
 func (all *growingStreams) add(name string) *growingStream {
-	for key, log := range all.clusters.Range {
+	for key := range all.clusters.Range {
 		cluster := key.(wire.Cluster)
 		if _, isOurs := cluster.LookupStream(name); !isOurs {
 			continue
 		}
 
-		s, _ := all.streams.LoadOrStore(name, &growingStream{cluster: cluster, name: name, log: log.(*slog.Logger)})
+		s, _ := all.streams.LoadOrStore(name, &growingStream{cluster: cluster, name: name})
 		all.isUsed.Store(true)
 		return s.(*growingStream)
 	}
@@ -117,6 +130,7 @@ func findGrowingStream(nc *nats.Conn, name func() string) *growingStream {
 type Write struct {
 	stream *growingStream // nil if it does not grow
 	bytes  int64
+	steps  int // that were known when the write was sent
 }
 
 // BeginWrite enlarges the stream of some messages if they would nearly fill it. It returns early if ctx is done. The caller
@@ -135,7 +149,31 @@ func BeginWrite(ctx context.Context, nc *nats.Conn, ms ...*nats.Msg) Write {
 	if s.needsReading() {
 		_, _ = s.check(ctx, nc, 0, s.needsReading) // The write reports the same failure, or a full stream.
 	}
+
+	w.steps = s.countSteps()
 	return w
+}
+
+// GrowAfterRefusal reports whether a write has found its stream full, and the stream has grown since, so that it is worth
+// repeating. Each node counts only its own writes in flight, so several together can overrun a size. Call it after [Write.End].
+func (w Write) GrowAfterRefusal(ctx context.Context, nc *nats.Conn, err error) bool {
+	if w.stream == nil || natsio.FullnessOf(err) != natsio.StreamFull || natsio.MayBeStored(err) {
+		return false
+	}
+
+	hasGrown := func() bool { return w.stream.countSteps() > w.steps }
+	needsStep := func() bool { return !hasGrown() && w.stream.mayTryStep() }
+	_, _ = w.stream.check(ctx, nc, w.bytes, needsStep) // The caller reports the refusal.
+
+	// If the step outlasts the attempt, the repeat times out, which callers retry. They would not retry a refusal.
+	isCutShort := ctx.Err() != nil && needsStep()
+	return hasGrown() || isCutShort
+}
+
+func (s *growingStream) countSteps() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.steps
 }
 
 // End takes the outcome of a write: the sequence of its last message, or 0 and an error.
@@ -165,7 +203,7 @@ func estimateSize(ms []*nats.Msg) int64 {
 	return int64(size)
 }
 
-// MakeSpace is for callers that refuse writes or remove messages before a stream is full. It takes their reading of the
+// MakeSpace is for callers that refuse writes or forget finished work before a stream is full. It takes their reading of the
 // stream, and enlarges it if incoming bytes would nearly fill it. It returns the latest reading, and fails only if ctx
 // is done.
 func MakeSpace(ctx context.Context, nc *nats.Conn, info *jetstream.StreamInfo, incoming int64) (*jetstream.StreamInfo, error) {
@@ -183,9 +221,18 @@ func MakeSpace(ctx context.Context, nc *nats.Conn, info *jetstream.StreamInfo, i
 
 func (s *growingStream) needsReading() bool {
 	s.mu.Lock()
+	isOutdated := s.gauge.needsReading()
+	s.mu.Unlock()
+
+	return isOutdated && s.mayTryStep()
+}
+
+// mayTryStep returns false during the backoff after a failed step, unless writes are waiting for an election.
+func (s *growingStream) mayTryStep() bool {
+	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	return s.gauge.needsReading() && (!now.Before(s.retryAt) || now.Before(s.outageEnd))
+	return !now.Before(s.retryAt) || now.Before(s.outageEnd)
 }
 
 // pressure is the conclusion from a reading.
@@ -193,38 +240,42 @@ type pressure struct {
 	used            int64 // including the writes that have not arrived
 	isDue, isUrgent bool
 	fits            bool          // The writes would be stored without another step.
+	wasRefused      bool          // The last step was refused, so the next one is likely to fail too.
 	wait            time.Duration // until the next step is allowed
 }
 
 // observe takes a reading of the stream.
 func (s *growingStream) observe(nc *nats.Conn, info *jetstream.StreamInfo, incoming int64) pressure {
-	if !MayGrow(info.Config) {
-		natsio.StateOf[growingStreams](nc).streams.CompareAndDelete(s.name, s)
-		return pressure{}
-	}
-
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	if info.Config.MaxBytes != s.size {
+	stepAt := lastStep(info.Config)
+	if info.Config.MaxBytes != s.size || !stepAt.Equal(s.stepAt) {
 		s.size = info.Config.MaxBytes
+		s.stepAt = stepAt
+		s.steps++
 		s.seenAt = now
 		s.backoff = 0
 		s.retryAt = now
 		s.outageEnd = time.Time{}
 	}
+	if !MayGrow(info.Config) {
+		natsio.StateOf[growingStreams](nc).streams.CompareAndDelete(s.name, s)
+		return pressure{}
+	}
 
 	used := int64(info.State.Bytes) + max(incoming, s.gauge.inFlight)
 	s.gauge.record(info, used)
-	age := max(now.Sub(s.seenAt), info.TimeStamp.Sub(lastStep(info.Config))) // The clocks of two servers can differ.
+	age := max(now.Sub(s.seenAt), info.TimeStamp.Sub(stepAt)) // The clocks of two servers can differ.
 	fits := used <= level(info.Config, fullParts)
 	awaitsRetry := !fits && now.Before(s.outageEnd)
 	return pressure{
-		used:     used,
-		isDue:    used > level(info.Config, dueParts) && (!now.Before(s.retryAt) || awaitsRetry),
-		isUrgent: used > level(info.Config, urgentParts),
-		fits:     fits,
-		wait:     max(stepInterval-max(age, 0), s.retryAt.Sub(now)),
+		used:       used,
+		isDue:      used > level(info.Config, dueParts) && (!now.Before(s.retryAt) || awaitsRetry),
+		isUrgent:   used > level(info.Config, urgentParts),
+		fits:       fits,
+		wasRefused: s.backoff > 0 && s.outageEnd.IsZero(),
+		wait:       max(stepInterval-max(age, 0), s.retryAt.Sub(now)),
 	}
 }
 
@@ -261,7 +312,7 @@ func (s *growingStream) check(ctx context.Context, nc *nats.Conn, incoming int64
 }
 
 // awaitStep waits until a step is allowed, or has been tried. It returns false if the writer has no time for that. A write
-// that fits keeps half of its time.
+// that fits keeps half of its time, and all of it after a refusal.
 func (s *growingStream) awaitStep(ctx context.Context, js jetstream.JetStream, info *jetstream.StreamInfo, p pressure) bool {
 	if deadline, ok := ctx.Deadline(); ok && p.fits {
 		var cancel context.CancelFunc
@@ -275,6 +326,10 @@ func (s *growingStream) awaitStep(ctx context.Context, js jetstream.JetStream, i
 	if s.attempt == nil || s.attempt.Err() != nil {
 		s.attempt = s.startStep(ctx, js, info, p.used)
 	}
+	if p.fits && p.wasRefused {
+		return false
+	}
+
 	select {
 	case <-s.attempt.Done():
 		return true
@@ -290,15 +345,15 @@ func (s *growingStream) startStep(ctx context.Context, js jetstream.JetStream, i
 	go func() {
 		defer end()
 		if err := s.enlarge(attempt, js, info, used); err != nil && !js.Conn().IsClosed() {
-			s.postpone(err)
+			s.postpone(js.Conn(), err)
 		}
 	}()
 	return attempt
 }
 
 // postpone delays the next attempt after a failure. Only a refusal makes the delay grow, because an outage ends unannounced.
-func (s *growingStream) postpone(err error) {
-	isRefusal := errors.Is(err, errNoStorage) || errors.Is(err, errServersTooSmall) || errors.Is(err, natsio.ErrDenied)
+func (s *growingStream) postpone(nc *nats.Conn, err error) {
+	isRefusal := errors.Is(err, errNoStorage) || errors.Is(err, errServersTooSmall) || natsio.IsPermanent(err)
 
 	s.mu.Lock()
 	isFirst := s.backoff == 0
@@ -314,7 +369,7 @@ func (s *growingStream) postpone(err error) {
 	s.mu.Unlock()
 
 	if isFirst {
-		s.log.Warn("a stream is nearly full and cannot grow: give NATS more storage, or set its size with `catga streams set`",
+		s.logger(nc).Warn("a stream is nearly full and cannot grow: give NATS more storage, or set its size with `catga streams set`",
 			"stream", s.name, "bytes", size, "err", err)
 	}
 }
@@ -327,10 +382,8 @@ func (s *growingStream) enlarge(ctx context.Context, js jetstream.JetStream, inf
 		return fmt.Errorf("%w: allow this NATS user to publish to %s", natsio.ErrDenied, subject)
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	brief, cancel := context.WithTimeout(ctx, capacityWait)
 	defer cancel()
-	brief, cancelBrief := context.WithTimeout(ctx, capacityWait)
-	defer cancelBrief()
 
 	named, _ := s.cluster.LookupStream(s.name)
 	target := growthTarget(info.Config)
@@ -350,9 +403,13 @@ func (s *growingStream) enlarge(ctx context.Context, js jetstream.JetStream, inf
 			return nil
 		}
 
-		_, err = Change{Cluster: s.cluster, Edit: grow, spare: next.spare}.Apply(ctx, js, info)
+		attempt, cancel := context.WithTimeout(ctx, stepTimeout)
+		_, err = Change{Cluster: s.cluster, Edit: grow, spare: next.spare}.Apply(attempt, js, info)
+		cancel()
+
 		if err == nil && isOurs {
-			s.log.Info("enlarged a stream that was filling up", "stream", s.name, "from", info.Config.MaxBytes, "to", next.size)
+			s.logger(js.Conn()).Info("enlarged a stream that was filling up",
+				"stream", s.name, "from", info.Config.MaxBytes, "to", next.size)
 		}
 		if !errors.Is(err, errNoStorage) {
 			break

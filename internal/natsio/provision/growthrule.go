@@ -2,6 +2,7 @@ package provision
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,7 +13,7 @@ import (
 
 // This file decides when a stream grows, and by how much. It has no clock and does no I/O.
 
-// These are levels of a stream, in parts of the size from which it refuses messages or removes them early.
+// These are levels of a stream, in parts of the size from which it refuses messages.
 const (
 	allParts    = 40
 	dueParts    = 30 // It grows.
@@ -57,8 +58,22 @@ func lastStep(c jetstream.StreamConfig) time.Time {
 	return at
 }
 
-// growthTarget returns the size to which a stream may grow, or 0 if it has reached that or somebody has chosen its size.
-func growthTarget(c jetstream.StreamConfig) int64 {
+// listFixedStreams returns the streams that keep their first size, because they remove old messages when they are full. NATS
+// replicates a size apart from the messages, so a replica that lags behind a step would evict what the others keep. The stream
+// of events belongs here even if it refuses writes, because its publishers then purge it.
+func listFixedStreams() []wire.Stream {
+	return []wire.Stream{wire.Later, wire.Topics, wire.Events, wire.Waits}
+}
+
+// keepsFirstSize reports whether a stream is one of listFixedStreams.
+func keepsFirstSize(name string) bool {
+	_, layout, isInLayout := wire.ParseStream(name)
+	return isInLayout && slices.Contains(listFixedStreams(), layout.Stream)
+}
+
+// automaticTarget returns the default size that the metadata of a stream names, or 0 if the stream has reached that or somebody
+// has chosen its size.
+func automaticTarget(c jetstream.StreamConfig) int64 {
 	size, target := parseSizes(c.Metadata[wire.MetadataAutomaticSize])
 	if size != NominalLimit(c.MaxBytes, c.Metadata) || target <= c.MaxBytes {
 		return 0
@@ -66,7 +81,15 @@ func growthTarget(c jetstream.StreamConfig) int64 {
 	return target
 }
 
-// MayGrow reports whether a stream has an automatic size that is below its default.
+// growthTarget returns the size to which a stream may grow, or 0.
+func growthTarget(c jetstream.StreamConfig) int64 {
+	if keepsFirstSize(c.Name) {
+		return 0
+	}
+	return automaticTarget(c)
+}
+
+// MayGrow reports whether the writers of a stream enlarge it as it fills.
 func MayGrow(c jetstream.StreamConfig) bool { return growthTarget(c) > 0 }
 
 // ExpectedLimit is like [NominalLimit], but returns the final size of a stream that grows, unless it is overdue for that.
@@ -80,11 +103,7 @@ func ExpectedLimit(info *jetstream.StreamInfo) int64 {
 
 // level returns the bytes that a stream holds at one of the levels above.
 func level(c jetstream.StreamConfig, parts int64) int64 {
-	usable := NominalLimit(c.MaxBytes, c.Metadata)
-	if c.AllowMsgSchedules { // The other half is for the messages that become due.
-		usable /= 2
-	}
-	return usable / allParts * parts
+	return NominalLimit(c.MaxBytes, c.Metadata) / allParts * parts
 }
 
 // step is a new size, which a stream may get only if spare bytes remain free.

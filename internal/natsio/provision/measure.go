@@ -131,7 +131,8 @@ func hasMoreServers(ctx context.Context, nc *nats.Conn, n int) bool {
 // sendProbe reports whether the servers have the storage for a probe.
 func (a *provisioner) sendProbe(ctx context.Context, probe jetstream.StreamConfig) (hasSpace bool, err error) {
 	err = a.sendRequest(ctx, "$JS.API.STREAM.CREATE."+probe.Name, func(ctx context.Context) error {
-		return placeProbe(ctx, a.js, probe)
+		_, err := placeProbe(ctx, a.js, probe)
+		return err
 	})
 
 	a.hasPendingProbe = isTransient(err) && natsio.Code(err) != codeNoPeers

@@ -14,15 +14,15 @@ import (
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/replicas"
-	"github.com/catga/catga-go/internal/outcome"
 )
 
 // The leader of a JetStream cluster checks an update against its own storage only. A server refuses a size that it cannot
 // reserve, and refuses every update if its streams already reserve more than its limit. Its replica then keeps the old
-// settings, so it evicts what the others accept, and the server stops that replica at its next start.
+// settings, so it may evict what the others accept, and the server stops that replica at its next start.
 //
 // Only the system account can read the storage of a server, but NATS considers every server when it places a new stream,
-// and names all reasons if it finds too few. With fewer than maxReplicas servers, such a request is a dry run.
+// and names all reasons if it finds too few. With fewer than maxReplicas servers, such a request is a dry run. The reasons do
+// not name a server. If storage is among them, a probe with fewer replicas therefore shows which servers do have it.
 
 const (
 	// maxReplicas is the most that NATS allows.
@@ -34,51 +34,68 @@ const (
 // ErrOverbooked means that a server would refuse any change of a stream. It comes with [outcome.ErrWouldDiscard].
 var ErrOverbooked = errors.New("the streams of a NATS server reserve all of its storage, or more")
 
-// checkServers fails if a replica is known to refuse a change, or if a stream grows while one of its servers is down.
+// checkServers fails if a replica is known to refuse a change, or if a stream grows while one of its servers is down. isProven
+// reports whether all replicas that are up are known to accept the change.
 func (c Change) checkServers(
 	ctx context.Context, js jetstream.JetStream, have *jetstream.StreamInfo, want jetstream.StreamConfig,
-) error {
+) (isProven bool, err error) {
 	growth := want.MaxBytes - max(have.Config.MaxBytes, 0)
-	if c.spare > 0 {
-		return c.requireStorage(ctx, js, have, want, growth+c.spare)
-	}
-	if !isReplicated(have) || !access.Allows(ctx, js.Conn(), access.StorageProbe(c.Cluster)...) {
-		return nil
-	}
-
-	err := retryProbe(ctx, js, describeProbe(c.Cluster.StorageProbe(), have, max(growth, 1)))
-	return judgePlacement(err, replicas.OfStream(have), want, growth > 0)
-}
-
-// requireStorage is like checkServers, but asks for a number of free bytes, and fails if the probe of a replicated stream is
-// inconclusive.
-func (c Change) requireStorage(
-	ctx context.Context, js jetstream.JetStream, have *jetstream.StreamInfo, want jetstream.StreamConfig, free int64,
-) error {
 	if !isReplicated(have) {
-		return c.requireSingleStorage(ctx, js, want, free)
-	}
-	if subjects := access.StorageProbe(c.Cluster); !access.Allows(ctx, js.Conn(), subjects...) {
-		return fmt.Errorf("%w: allow this NATS user to publish to %s", natsio.ErrDenied, strings.Join(subjects, " and "))
+		if c.spare > 0 {
+			err = c.requireSingleStorage(ctx, js, want, growth+c.spare)
+		}
+		return true, err
 	}
 
-	err := retryProbe(ctx, js, describeProbe(c.Cluster.StorageProbe(), have, free))
+	p, err := c.probeServers(ctx, js, have, max(growth+c.spare, 1))
 	switch {
+	case err == nil:
+		return p.judge(have, want, growth > 0)
+	case !natsio.IsPermanent(err):
+		return false, err
+	case c.spare == 0: // The account's limits or permissions forbid the probe.
+		return false, nil
 	case cannotReserve(err):
-		return explainNoSpace(err, want)
-	case err != nil && natsio.Code(err) != codeNoPeers:
-		return fmt.Errorf("check the storage of the servers: %w", err)
+		return false, explainNoSpace(err, want)
 	}
-	return judgePlacement(err, replicas.OfStream(have), want, true)
+	return false, fmt.Errorf("check the storage of the servers: %w", err)
 }
 
-// requireSingleStorage is requireStorage for a stream without replicas. Its server applies a change or refuses it, so it is
-// enough if the storage is not known to be missing.
+// probeServers finds out which of the servers that can hold a replica of beside have size bytes free.
+func (c Change) probeServers(
+	ctx context.Context, js jetstream.JetStream, beside *jetstream.StreamInfo, size int64,
+) (p placement, err error) {
+	if subjects := access.StorageProbe(c.Cluster); !access.Allows(ctx, js.Conn(), subjects...) {
+		return p, fmt.Errorf("%w: allow this NATS user to publish to %s", natsio.ErrDenied, strings.Join(subjects, " and "))
+	}
+
+	probe := describeProbe(c.Cluster.StorageProbe(), beside, size)
+	for ; probe.Replicas >= min(len(p.listHosts(beside)), beside.Config.Replicas); probe.Replicas-- {
+		p.servers, err = retryProbe(ctx, js, probe)
+		switch {
+		case err == nil:
+			return p, nil
+		case natsio.Code(err) == codeNoPeers:
+			p.refusal = err
+			if !cannotReserve(err) {
+				return p, nil
+			}
+		case probe.Replicas < maxReplicas && natsio.IsPermanent(err): // The account has no tier for this number of replicas.
+			p.refusal = nil
+		default:
+			return p, err
+		}
+	}
+	return p, nil
+}
+
+// requireSingleStorage asks for a number of free bytes beside a stream without replicas. Its server applies a change or refuses
+// it, so it is enough if the storage is not known to be missing.
 func (c Change) requireSingleStorage(ctx context.Context, js jetstream.JetStream, want jetstream.StreamConfig, free int64) error {
 	if read.IsSingleServer(js.Conn()) && access.Allows(ctx, js.Conn(), access.StorageProbe(c.Cluster)...) {
 		probe := describeInvalidProbe(c.Cluster.StorageProbe(), want.Storage)
 		probe.MaxBytes = free
-		if err := placeProbe(ctx, js, probe); cannotReserve(err) {
+		if _, err := placeProbe(ctx, js, probe); cannotReserve(err) {
 			return explainNoSpace(err, want)
 		}
 	}
@@ -97,17 +114,17 @@ func (c Change) requireSingleStorage(ctx context.Context, js jetstream.JetStream
 }
 
 // retryProbe is placeProbe with retries. A lack of storage looks like an outage, but is final.
-func retryProbe(ctx context.Context, js jetstream.JetStream, probe jetstream.StreamConfig) error {
+func retryProbe(ctx context.Context, js jetstream.JetStream, probe jetstream.StreamConfig) (servers []string, err error) {
 	var refusal error
-	err := retrySlowRequest(ctx, js, func(ctx context.Context) error {
-		err := placeProbe(ctx, js, probe)
+	err = retrySlowRequest(ctx, js, func(ctx context.Context) (err error) {
+		servers, err = placeProbe(ctx, js, probe)
 		if cannotReserve(err) {
 			refusal = err
 			return nil
 		}
 		return err
 	})
-	return cmp.Or(err, refusal)
+	return servers, cmp.Or(err, refusal)
 }
 
 func isReplicated(info *jetstream.StreamInfo) bool {
@@ -116,46 +133,27 @@ func isReplicated(info *jetstream.StreamInfo) bool {
 
 // describeProbe returns a stream of the given size that needs all the servers that can hold a replica of beside.
 func describeProbe(name string, beside *jetstream.StreamInfo, size int64) jetstream.StreamConfig {
-	placement := jetstream.Placement{Cluster: beside.Cluster.Name}
+	where := jetstream.Placement{Cluster: beside.Cluster.Name}
 	if beside.Config.Placement != nil {
-		placement.Tags = beside.Config.Placement.Tags
+		where.Tags = beside.Config.Placement.Tags
 	}
-	return jetstream.StreamConfig{Name: name, MaxBytes: size, Storage: beside.Config.Storage, Replicas: maxReplicas, Placement: &placement}
+	return jetstream.StreamConfig{Name: name, MaxBytes: size, Storage: beside.Config.Storage, Replicas: maxReplicas, Placement: &where}
 }
 
-// placeProbe asks NATS to create a stream, and deletes it if it exists afterwards.
-func placeProbe(ctx context.Context, js jetstream.JetStream, probe jetstream.StreamConfig) error {
-	_, err := js.CreateStream(ctx, probe)
+// placeProbe asks NATS to create a stream, and deletes it if it exists afterwards. It returns the servers that NATS has chosen.
+func placeProbe(ctx context.Context, js jetstream.JetStream, probe jetstream.StreamConfig) (servers []string, err error) {
+	created, err := js.CreateStream(ctx, probe)
 	isTaken := errors.Is(err, jetstream.ErrStreamNameAlreadyInUse)
 	if err != nil && !isTaken {
-		return access.ExplainTimeout(js.Conn(), err, "$JS.API.STREAM.CREATE."+probe.Name)
+		return nil, access.ExplainTimeout(js.Conn(), err, "$JS.API.STREAM.CREATE."+probe.Name)
 	}
 	if err := js.DeleteStream(ctx, probe.Name); err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
-		return err
+		return nil, err
 	}
 	if isTaken { // An interrupted check has left its probe behind.
 		return placeProbe(ctx, js, probe)
 	}
-	return nil
-}
-
-// judgePlacement turns the result of placeProbe into that of checkServers.
-func judgePlacement(err error, group replicas.Group, want jetstream.StreamConfig, grows bool) error {
-	switch {
-	case err == nil || !natsio.IsPermanent(err):
-		return err
-	case natsio.Code(err) != codeNoPeers: // The account's limits or permissions forbid the probe.
-		return nil
-	case cannotReserve(err) && grows:
-		return explainNoSpace(err, want)
-	case cannotReserve(err):
-		return fmt.Errorf("%w: %w, so a change of %s would cost it its replica: raise its max_file_store, "+
-			"or free its disk and restart it", outcome.ErrWouldDiscard, ErrOverbooked, want.Name)
-	case grows && strings.Contains(err.Error(), "peer offline") && !group.All(replicas.Follower.IsCurrent):
-		return fmt.Errorf("%w: a NATS server of %s is down, and may not have %d bytes for it: start the server, "+
-			"or force the change", outcome.ErrWouldDiscard, want.Name, want.MaxBytes)
-	}
-	return nil
+	return listServers(created.CachedInfo(), func(replicas.Follower) bool { return true }), nil
 }
 
 // errNoStorage means that a smaller size may fit.

@@ -61,12 +61,12 @@ func TestNewStreamsOfAnOlderClusterDoNotStartSmall(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			events := Config(cluster, wire.Events, jetstream.StreamConfig{})
-			if err := Ensure(t.Context(), nc, o, events); err != nil {
+			lanes := Config(cluster, wire.Lanes, jetstream.StreamConfig{})
+			if err := Ensure(t.Context(), nc, o, lanes); err != nil {
 				t.Fatal(err)
 			}
 
-			got := info(t, nc, events.Name).Config
+			got := info(t, nc, lanes.Name).Config
 			if c.startsSmall && got.MaxBytes > 64*mib {
 				t.Errorf("the stream starts with %d MiB, want at most 64", got.MaxBytes/mib)
 			}
