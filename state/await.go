@@ -45,11 +45,14 @@ func (b *bucket) awaitRelay(ctx context.Context, tx transaction) {
 			return
 		}
 
-		var err error
-		tx.rows, err = b.findUnsent(ctx, tx)
-		if err != nil || len(tx.rows) == 0 {
+		unsent, err := b.findUnsent(ctx, tx)
+		if err != nil { // Only the deadline ends the wait, so that an early return means that the rows were sent.
+			continue
+		}
+		if len(unsent) == 0 {
 			return
 		}
+		tx.rows = unsent
 	}
 }
 

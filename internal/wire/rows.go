@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// HeaderRow names the [Row] from which a delayed message was sent. In a receipt, it names the last row that is obsolete.
+// HeaderRow names the [Row] from which a delayed message or an event was sent. In a receipt, it names the last row that
+// is obsolete.
 const HeaderRow = "Catga-Row"
 
 // NoRow is the [HeaderRow] of a delayed message that was sent directly. One without the header may come from any row.

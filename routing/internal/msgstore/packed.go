@@ -41,7 +41,8 @@ func (p Packed) Unpack() Message {
 	}
 
 	m := p.Message
-	if m.mayReplace() && row.Outbox != "" {
+	isRelayedEvent := m.To == Subscribers && p.Row.Outbox != "" // It must not wait for space, which would delay the other rows.
+	if isRelayedEvent || (m.mayReplace() && row.Outbox != "") {
 		m.Header = nats.Header{}
 		maps.Copy(m.Header, p.Header)
 		m.Header.Set(wire.HeaderRow, row.String())
