@@ -35,6 +35,7 @@ type coreHistory struct {
 	relayed    []relayedJob
 	packedRuns []string // the IDs of the jobs
 
+	sentLookups  []sentLookup
 	repeatedRows []repeatedRow
 	reminders    []reminder // those that were handled
 }
@@ -117,7 +118,10 @@ func (w *world) performCore(ctx context.Context, p *process, op program.Op) {
 		w.dismissLeader()
 	default:
 		c := &call{Op: op}
-		_ = w.recordCall(p, c, func() error { return w.invokeCore(ctx, p, c) })
+		err := w.recordCall(p, c, func() error { return w.invokeCore(ctx, p, c) })
+		if err == nil && isSending(c) {
+			w.lookUpSentJob(ctx, p, c)
+		}
 	}
 }
 

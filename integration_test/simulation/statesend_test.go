@@ -2,8 +2,10 @@ package simulation
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
@@ -23,6 +25,11 @@ var stateSendRules = []rule{
 		"state-send-reordered", stateSource,
 		"Calls that change the same key send in the order of their commits.",
 		(*checker).checkStatementOrder,
+	},
+	{
+		"state-send-late", stateSource,
+		"The job of a call with state.Send exists when the call returns, unless that has taken a second.",
+		(*checker).checkSentLookups,
 	},
 }
 
@@ -56,6 +63,37 @@ func packSends(ctx context.Context, n *cluster.Node, c *call) ([]state.Option, e
 	}
 	messages, err := n.Pack(ctx, cluster.Key(statementKey), statement{c.ID}, cluster.ID(c.ID))
 	return []state.Option{state.Send(job), state.Send(messages...)}, err
+}
+
+// sentLookup is the result of jobs.Get right after the call that has sent the job.
+type sentLookup struct {
+	call *call
+	err  error
+}
+
+// lookUpSentJob follows a call with state.Send that has returned nil.
+func (w *world) lookUpSentJob(ctx context.Context, p *process, c *call) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	defer p.enterMachine()()
+	_, err := jobs.Get(ctx, p.node, packedPrefix+c.ID)
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.sentLookups = append(w.sentLookups, sentLookup{c, err})
+}
+
+func (k *checker) checkSentLookups() {
+	for _, l := range k.sentLookups {
+		c := l.call
+		mayHaveStoppedWaiting := c.Deadline > 0 || c.end.at-c.begin.at >= second
+		if mayHaveStoppedWaiting || !c.isOK() || countChanges(k.finalBank, c) == 0 {
+			continue
+		}
+		if k.finds(errors.Is(l.err, jobs.ErrNotFound)) {
+			k.fail("%s returned nil at %v, but its job was not found", c.ID, c.end)
+		}
+	}
 }
 
 // findFirstStatements returns the lowest sequence of each statement, by transaction.

@@ -28,6 +28,11 @@ var outboxBugs = []bug{
 		new: "if $on { slices.Reverse(page) }",
 	},
 	{
+		name: "call-skips-relay", feature: "state-send", features: stateSendFeatures,
+		under: "state", function: "bucket.awaitRelay",
+		new: "if $on { return }",
+	},
+	{
 		name: "repeated-row-is-new", feature: "repeated-row", features: repeatedRowFeatures,
 		under: "routing/internal/msgstore", function: "Packed.Unpack",
 		new: "if $on { return p.Message }",
