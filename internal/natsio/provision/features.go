@@ -6,7 +6,6 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -42,14 +41,12 @@ func Enable(ctx context.Context, js jetstream.JetStream, c wire.Cluster, have *j
 
 // Upgrade enables the features that a stream of an earlier release, or one that an operator created, may lack. It reports
 // whether it changed the stream. A state store gets TTLs only on demand, because UpdateKeyValue of nats.go omits them.
-// EVENTS keeps evicting unless the user may purge it, because somebody has to free a stream that refuses.
 func Upgrade(ctx context.Context, js jetstream.JetStream, c wire.Cluster, have *jetstream.StreamInfo) (bool, error) {
 	var f Features
 	_, l, isInLayout := wire.ParseStream(have.Config.Name)
 	if isInLayout {
 		f.Batches = slices.Contains([]wire.Stream{wire.Work, wire.Mail, wire.Keys, wire.Topics, wire.Jobs}, l.Stream)
 		f.TTLs = l.Stream == wire.Later
-		f.Refusal = l.Stream == wire.Events && access.Allows(ctx, js.Conn(), access.Purge(have.Config.Name))
 	} else {
 		f.Batches = have.Config.PersistMode != jetstream.AsyncPersistMode && have.Config.Mirror == nil
 	}
