@@ -163,6 +163,9 @@ func (k *checker) checkCartsReceive() {
 			continue
 		}
 		since := k.findCalls(is(program.PushOrStart), withID(c.ID))[0].begin.at
+		if exists && k.mayBeRemovedEarly(since, since, k.final.end) { // It may have been shrunk, which drops its timeline.
+			continue
+		}
 		mayBeCanceled := k.mayHappen(since, forever, is(program.CancelCart), func(cancel *call) bool { return cancel.Name == c.Name })
 		// A crash or a cancellation can come between the checkpoint of a wait and its return.
 		mayBeUnseen := k.allows(redelivery, anyMember, since, forever) || k.final.end > 24*hour
