@@ -35,6 +35,7 @@ var unconfirmedUsers = map[string]string{
 	"provision.ReadReplication":           "it reads configurations for a warning",
 	"provision.growingStream.check":       "it estimates free space, and a change of the stream confirms the reading",
 	"provision.listNames":                 "the caller that returns a list confirms each stream of the cluster",
+	"provision.provisioner.listUnsettled": "the change of a stream confirms the reading, and the next start repeats it",
 	"provision.provisioner.lookUp":        "creating a stream that exists changes nothing",
 	"provision.provisioner.provisionOnce": "it uses only the error, which is confirmed",
 	"provision.requestUpdate":             "it is a write, and checkServers has asked about the other servers",
