@@ -17,6 +17,7 @@ func TestVersionsKeepTasksApartUnderNetworkFaults(t *testing.T) {
 		link := natstest.NewProxy(t, url)
 		a := start(t, from, spec{ID: "a", URL: link.URL(), API: api})
 		a.await(t, "joined")
+		prepareRollback(t, url)
 		b := start(t, to, spec{ID: "b", URL: url, API: api})
 		b.await(t, "joined")
 		awaitTasks(t, []*process{a, b})

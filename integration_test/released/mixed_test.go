@@ -25,7 +25,9 @@ func TestEitherVersionDispatches(t *testing.T) {
 			p.await(t, "joined")
 			return p
 		}
-		a, b := join("a"), join("b")
+		a := join("a")
+		prepareRollback(t, url)
+		b := join("b")
 		takeTurns(t, a, b)
 		for _, e := range a.log {
 			if e.What == "holder" {

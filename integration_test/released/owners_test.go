@@ -21,6 +21,7 @@ func TestVersionsShareTasks(t *testing.T) {
 			return p
 		}
 		a := join(from, "a")
+		prepareRollback(t, url)
 		awaitTasks(t, []*process{a})
 		b := join(to, "b")
 		awaitTasks(t, []*process{a, b})

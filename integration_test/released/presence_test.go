@@ -25,6 +25,7 @@ func TestVersionsSharePresence(t *testing.T) {
 		a.await(t, "joined")
 		a.run(t, "log-in", "ann")
 
+		prepareRollback(t, url)
 		b := start(t, to, spec{ID: "b", URL: url, API: api})
 		b.await(t, "joined")
 		b.run(t, "present", "ann=a")

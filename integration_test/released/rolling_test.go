@@ -44,8 +44,9 @@ func TestVersionsTalk(t *testing.T) {
 	directions(t, func(t *testing.T, from, to string, api api) {
 		url := startServer(t, from)
 		a := start(t, from, spec{ID: "a", URL: url, API: api})
-		b := start(t, to, spec{ID: "b", URL: url, API: api})
 		a.await(t, "joined")
+		prepareRollback(t, url)
+		b := start(t, to, spec{ID: "b", URL: url, API: api})
 		b.await(t, "joined")
 		a.do(t, "share", "b")
 		b.do(t, "share", "a")
@@ -87,6 +88,7 @@ func TestRollingUpdate(t *testing.T) {
 		fence := store(t, a, b)
 		before := []*process{a, b}
 		awaitTasks(t, before)
+		prepareRollback(t, url)
 		c := join(to, "c", false)
 		b.kill()
 		b = join(to, "b", false)

@@ -113,6 +113,9 @@ func restartOnStoredData(t *testing.T, servers int, from, to *version) {
 	if api >= sixthAPI {
 		awaitTasks(t, before)
 	}
+	if to == previous {
+		prepareRollback(t, "nats://"+addrs[0])
+	}
 	time.Sleep(2 * time.Second) // A server persists consumer acknowledgments about 100 ms after it receives them.
 	for _, p := range before {
 		p.kill()
