@@ -117,6 +117,7 @@ func TestPresenceBesideThePreviousRelease(t *testing.T) {
 func TestDashboardSearchesPresenceOfBothVersions(t *testing.T) {
 	url := natstest.Start(t).URL()
 	for id, program := range map[string]string{"old": must(t, previous.program), "new": must(t, current.program)} {
+		prepareRollback(t, url) // Either version may come first.
 		p := start(t, program, spec{ID: id, URL: url, API: ninthAPI})
 		p.await(t, "joined")
 		for i := range 60 {
