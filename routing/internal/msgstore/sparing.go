@@ -3,9 +3,11 @@ package msgstore
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -34,6 +36,9 @@ const (
 	// share on, it keeps none.
 	sparingShare = 1.0 / 8
 )
+
+// ErrMarkerUnread means that [Store.FindSpared] may have spared messages without need.
+var ErrMarkerUnread = errors.New("cannot find out whether the senders of a queue choose IDs")
 
 // NoneSpared is the result of [Store.FindSpared] for a queue whose handled messages can all be removed.
 const NoneSpared = math.MaxUint64
@@ -90,14 +95,7 @@ func (s *Store) KeepID(ctx context.Context, e *Entry) {
 		queue = s.Subject(All.Destination(">"))
 	}
 	marker := s.names.IDMarkerSubject(queue)
-	if !s.markerTimes.claim(marker, time.Now()) {
-		return
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, markerTimeout)
-	defer cancel()
-	m := &nats.Msg{Subject: marker, Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}}}
-	if _, err := write.Publish(ctx, s.JS, m); err != nil {
+	if s.markerTimes.claim(marker, time.Now()) && s.storeMarker(ctx, marker, "") != nil {
 		s.markerTimes.retryAt(marker, time.Now().Add(markerRetryDelay))
 	}
 }
@@ -128,8 +126,44 @@ func (s *Store) FindSpared(ctx context.Context, queue string) (uint64, error) {
 		return 1, err
 	case !ok:
 		return NoneSpared, nil
+	case markerErr != nil:
+		return young.Seq, fmt.Errorf("%w: %v", ErrMarkerUnread, markerErr) //nolint:errorlint // The caller's own stream is fine.
 	}
-	return young.Seq, markerErr
+	return young.Seq, nil
+}
+
+// RecordHandled notes in the marker of a queue that its messages up to a sequence are handled. A leaving node calls it,
+// because the consumer may expire before any node purges the spared messages.
+func (s *Store) RecordHandled(ctx context.Context, queue string, seq uint64) error {
+	return s.storeMarker(ctx, s.names.IDMarkerSubject(queue), strconv.FormatUint(seq, 10))
+}
+
+// FindHandled returns the sequence before which [Store.RecordHandled] has covered the messages of a queue, or 0.
+func (s *Store) FindHandled(ctx context.Context, queue string) (uint64, error) {
+	marker, _, err := s.readMarker(ctx, s.names.IDMarkerSubject(queue))
+	handled, _ := strconv.ParseUint(string(marker.Data), 10, 64) // Most markers are empty.
+	if err != nil || handled == 0 {
+		return 0, err
+	}
+
+	// If NATS has lost data, later messages reuse the sequences.
+	later, ok, err := read.Get(ctx, s.NC, s.names.StreamOf(queue), read.Query{StartTime: &marker.Time, NextBySubj: queue})
+	switch {
+	case err != nil:
+		return 0, err
+	case ok:
+		return min(handled+1, later.Seq), nil
+	}
+	return handled + 1, nil
+}
+
+func (s *Store) storeMarker(ctx context.Context, subject, data string) error {
+	ctx, cancel := context.WithTimeout(ctx, markerTimeout)
+	defer cancel()
+
+	header := nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}}
+	_, err := write.Publish(ctx, s.JS, &nats.Msg{Subject: subject, Header: header, Data: []byte(data)})
+	return err
 }
 
 func (s *Store) readMarker(ctx context.Context, subject string) (read.Message, bool, error) {

@@ -16,7 +16,7 @@ func (q *Queue) Expire(ctx context.Context, kind string, cutoff time.Time) error
 	var oldest read.Message
 	var ok bool // false if the work queue is empty
 	err := natsio.Retry(ctx, q.NC, func(ctx context.Context) (err error) {
-		if err = work.purgeAcked(ctx, true); err == nil {
+		if err = work.purgeOrphaned(ctx); err == nil {
 			oldest, ok, err = read.Get(ctx, q.NC, work.stream,
 				read.Query{Seq: 1, NextBySubj: work.config.FilterSubjects[0]})
 		}
@@ -48,7 +48,7 @@ func (c *consumer) drainOrphaned(
 		if err := c.createIfMissing(ctx); err != nil {
 			return err
 		}
-		return c.purgeAcked(ctx, true) // The node may have crashed before its last purge.
+		return c.purgeOrphaned(ctx) // The node may have crashed before its last purge.
 	}
 	err := c.evictWhileRefused(ctx, func(ctx context.Context) error { return natsio.Retry(ctx, c.q.NC, prepare) })
 	if err == nil {
@@ -78,5 +78,5 @@ func (c *consumer) drainOrphaned(
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), natsio.RequestTimeout)
 	defer cancel()
 	_ = c.confirmAck(ctx, p.acks.untried)
-	return c.purgeAcked(ctx, true)
+	return c.purgeOrphaned(ctx)
 }
