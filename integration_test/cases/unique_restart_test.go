@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
 	"github.com/catga/catga-go/internal/natstest"
@@ -129,6 +131,54 @@ func TestSparedKeyedMessagesAreNotRepeatedAfterACrash(t *testing.T) {
 		time.Sleep(20 * time.Second) // The successor takes over.
 		if handled, stored := len(clustertest.Handled[placed](c)), countInStream(t, n, "keys"); handled != 100 || stored < 100 {
 			t.Errorf("handled %d messages, of which at most %d are stored; want 100 of each", handled, stored)
+		}
+	})
+}
+
+func TestSparedMailIsNotRepeatedAfterItsConsumerHasExpired(t *testing.T) {
+	natstest.Heavy(t)
+	clustertest.FakeTime(t, func(t *testing.T) {
+		c := clustertest.New(t)
+		register := func(n *cluster.Node) { cluster.Handle(n, accept[placed]) }
+		n := c.Node("a", register)
+		js, err := jetstream.New(c.Node("observer", nil).Conn())
+		check(t, err)
+		check(t, n.Send(t.Context(), cluster.To("a"), placed{N: 1}, cluster.Unique("order 17")))
+		c.Settle()
+		check(t, n.Leave(t.Context()))
+		check(t, js.DeleteConsumer(t.Context(), "catga_test_MAIL", "n:a"))
+
+		check(t, c.Node("a", register).Send(t.Context(), cluster.To("a"), placed{N: 2}))
+		c.Settle()
+		if got := len(clustertest.Handled[placed](c)); got != 2 {
+			t.Errorf("the handler ran %d times, want 2", got)
+		}
+	})
+}
+
+func TestSettleIgnoresSparedMessages(t *testing.T) {
+	natstest.Heavy(t)
+	clustertest.FakeTime(t, func(t *testing.T) {
+		c := clustertest.New(t)
+		register := func(n *cluster.Node) { cluster.Handle(n, accept[placed]) }
+		zone := map[string]string{"zone": "east"}
+		first := c.Join(cluster.Config{Node: "a", Metadata: zone}, register)
+		check(t, first.Send(t.Context(), cluster.Any(cluster.Where("zone=east")), placed{}, cluster.Unique("selected")))
+		check(t, first.Send(t.Context(), cluster.Key("ann"), placed{}, cluster.Unique("keyed")))
+		c.Settle()
+
+		second := c.Join(cluster.Config{Node: "b", Metadata: zone}, register)
+		check(t, first.Leave(t.Context()))
+		check(t, second.Pause("order.placed"))
+		check(t, second.Send(t.Context(), cluster.Key("ann"), placed{}))
+		_, err := second.Queued().DropAll(t.Context(), cluster.QueuedFilter{Key: "ann"})
+		check(t, err)
+		check(t, second.Resume("order.placed"))
+
+		began := time.Now()
+		c.Settle()
+		if took, runs := time.Since(began), len(clustertest.Handled[placed](c)); took > 10*time.Second || runs != 2 {
+			t.Errorf("Settle took %v after %d runs, want a few seconds and 2", took, runs)
 		}
 	})
 }
