@@ -345,6 +345,50 @@ func TestOnlyAnEventThatAloneHoldsTheStreamLosesItsRetries(t *testing.T) {
 	}
 }
 
+func TestAFailingKeyLosesOnlyOneEventEarly(t *testing.T) {
+	natstest.Heavy(t)
+	withFullEvents(t, func(t *testing.T, c *clustertest.Cluster, shop *cluster.Node) {
+		subscribePlaced(c, "billing", func(_ context.Context, _ *cluster.Node, m *cluster.Msg[placed]) error {
+			if m.Key == "down" {
+				return cluster.RetryAfter(time.Minute, errors.New("broken"))
+			}
+			return nil
+		})
+
+		var err error
+		for i := 0; i < 300 && err == nil; i++ {
+			err = shop.Publish(t.Context(), placed{N: i, Pad: padding}, cluster.OrderingKey([]string{"down", "up"}[i%2]))
+			time.Sleep(50 * time.Millisecond) // Each event runs before the next one.
+		}
+		if dead := len(c.DeadLetters()); !errors.Is(err, cluster.ErrFull) || dead != 1 {
+			t.Errorf("Publish() = %v with %d dead letters, want ErrFull with 1", err, dead)
+		}
+	})
+}
+
+func TestAConsumerOfAnotherClusterKeepsOnlyItsOwnBacklog(t *testing.T) {
+	natstest.Heavy(t)
+	withFullEvents(t, func(t *testing.T, c *clustertest.Cluster, shop *cluster.Node) {
+		billing, _ := subscribePlaced(c, "billing", takeTime(0))
+		check(t, billing.Pause(billingPlaced))
+		mustPublishPlaced(t, shop, 0, 1)
+
+		var seen handledSet
+		c.Node("audit-1", func(n *cluster.Node) {
+			from := cluster.Source{Stream: "catga_test_EVENTS", Subject: "catga.test.event.order.paid"}
+			cluster.SubscribeStream(n, "audit", from, func(_ context.Context, m *cluster.Msg[paid]) error {
+				time.Sleep(100 * time.Millisecond) // This is the work.
+				seen.add(m.Body.N)
+				return nil
+			})
+		})
+		for i := range 250 {
+			check(t, shop.Publish(t.Context(), paid{N: i, Pad: padding}))
+		}
+		seen.await(t, 250)
+	})
+}
+
 func TestSubscribersThatPublishDoNotDeadlock(t *testing.T) {
 	natstest.Heavy(t)
 	const originals = 150

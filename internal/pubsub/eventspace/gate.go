@@ -18,6 +18,7 @@ import (
 
 const (
 	patience   = 10 * time.Second // how long publishers wait for a subscription that makes no progress
+	maxStall   = time.Minute      // the same while it handles other events than its oldest, which frees no space
 	raiseAfter = 2 * time.Second  // how long a subscriber waits for its own subscription before it raises the limit
 	pollDelay  = 100 * time.Millisecond
 	// maxRefusals gives a publisher that cannot measure the stream about the same patience.
@@ -45,8 +46,8 @@ type Gate struct {
 	common allowance // for every class, while the stream is not crowded
 	// classes is empty while the stream is not crowded.
 	classes map[class]*classState
-	// evicts is set if the last measurement has found a stream that does not refuse what the gate lets through by mistake.
-	evicts         bool
+	// refuses is set if the last measurement has found a stream that refuses what the gate lets through by mistake.
+	refuses        bool
 	uncheckedUntil time.Time // Until then, only the server decides, because the stream could not be measured.
 	uncheckedBy    error     // why the last measurement has failed, or nil
 }
@@ -55,9 +56,24 @@ type Gate struct {
 type classState struct {
 	allowance
 	obstacle obstacle
-	refusal  error     // why the class has to wait, or nil
-	since    time.Time // when obstacle was first seen
+	refusal  error // why the class has to wait, or nil
 	measured time.Time
+	since    time.Time // when obstacle was first seen
+
+	started   uint64    // the last event that the subscription in the way has started
+	idleSince time.Time // when that or the obstacle has last changed
+	oldest    string    // the subscription that holds the oldest event
+}
+
+// isStuck reports whether the class has waited long enough.
+func (s classState) isStuck() bool {
+	return s.measured.Sub(s.idleSince) >= patience || s.measured.Sub(s.since) >= maxStall
+}
+
+// waitsForItself reports whether a subscriber is kept waiting by its own backlog, directly or through other subscribers.
+func (s classState) waitsForItself(subscription string) bool {
+	isInTheWay := subscription == s.obstacle.subscription || subscription == s.oldest
+	return subscription != "" && isInTheWay && s.measured.Sub(s.idleSince) >= raiseAfter
 }
 
 // obstacle describes what a class waits for. Any change of it counts as progress.
@@ -152,13 +168,11 @@ func (g *Gate) awaitRoom(ctx context.Context, e event) error {
 			}
 		}
 
-		stalled := state.measured.Sub(state.since)
-		waitsForItself := e.isSubscriber && state.obstacle.subscription == e.subscription
 		switch {
-		case waitsForItself && stalled >= raiseAfter && !hasTriedRaise:
+		case state.waitsForItself(e.subscription) && !hasTriedRaise:
 			hasTriedRaise = true
 			g.raiseLimit(ctx)
-		case e.cannotWait, stalled >= patience:
+		case e.cannotWait, state.isStuck():
 			return state.refusal
 		}
 
@@ -182,7 +196,9 @@ func (g *Gate) measure(ctx context.Context, e event) (classState, error) {
 		return classState{}, fmt.Errorf("%w: the event is larger than %s: raise its limit with `catga streams set events`",
 			outcome.ErrFull, g.stream)
 	case isCertain:
-	case err == nil, g.isEvicting():
+	case ctx.Err() != nil:
+		return classState{}, outcome.Ended(ctx)
+	case err == nil, !g.mayRelyOnServer():
 		err = natsio.Retry(ctx, g.nc, func(ctx context.Context) (err error) {
 			m, err = g.makeSpace(ctx, func(u usage) bool { return u.roomFor(e.class, e.size) >= 0 })
 			return err
@@ -219,24 +235,29 @@ func (g *Gate) record(m measurement, e event) classState {
 
 	now := time.Now()
 	g.uncheckedBy = nil
-	g.evicts = m.info.Config.Discard == jetstream.DiscardOld
+	g.refuses = m.info.Config.Discard == jetstream.DiscardNew
 	g.common = newAllowance(m.room()-e.size, m.free(class{}), now)
 	if e.size <= m.room() {
 		clear(g.classes)
 		return classState{}
 	}
 
-	state := classState{measured: now, since: now}
+	state := classState{measured: now, since: now, idleSince: now}
 	if room := m.roomFor(e.class, e.size); room >= 0 {
 		state.allowance = newAllowance(room, m.free(e.class), now)
 	} else {
 		state.obstacle = m.findObstacle(e)
 		state.refusal = g.explainRefusal(m, state.obstacle)
+		state.started = findStarted(m.subs, state.obstacle.subscription)
+		state.oldest = m.oldest.subscription
 	}
 
 	old := g.classes[e.class]
 	if old != nil && old.refusal != nil && old.obstacle == state.obstacle {
 		state.since = old.since
+		if old.started == state.started {
+			state.idleSince = old.idleSince
+		}
 	}
 	g.classes[e.class] = &state
 	return state
@@ -253,17 +274,20 @@ func (m measurement) findObstacle(e event) obstacle {
 }
 
 func (g *Gate) explainRefusal(m measurement, o obstacle) error {
-	const enlarge = "raise the limit with `catga streams set events`"
-	hasHistory := o.seq == 0 || m.oldest.seq > m.info.State.FirstSeq
+	remedy := "raise the limit with `catga streams set events`"
+	if m.denial != "" {
+		remedy += ", or let this NATS user publish to " + m.denial + ", which it needs to remove handled events"
+	}
+
 	switch {
-	case m.lacksPermission && !g.evicts && hasHistory:
+	case m.hasHistory():
 		return fmt.Errorf("%w: %s: this NATS user may not remove its old events, and no subscriber has done so: "+
-			"allow it to publish to %s, as `catga permissions` does", outcome.ErrFull, g.stream, access.Purge(g.stream))
+			"allow it to publish to %s, as `catga permissions` does", outcome.ErrFull, g.stream, m.denial)
 	case o.seq == 0:
-		return fmt.Errorf("%w: %s: the events that are being published fill it: %s", outcome.ErrFull, g.stream, enlarge)
+		return fmt.Errorf("%w: %s: the events that are being published fill it: %s", outcome.ErrFull, g.stream, remedy)
 	}
 	return fmt.Errorf("%w: %s: the subscription %s has not handled the events that fill it: fix, resume or scale its handlers, "+
-		"drop its backlog with `catga groups skip`, or %s", outcome.ErrFull, g.stream, o.subscription, enlarge)
+		"drop its backlog with `catga groups skip`, or %s", outcome.ErrFull, g.stream, o.subscription, remedy)
 }
 
 // takeAllowance reports whether e may be published without a measurement, and accounts for it.
@@ -289,10 +313,11 @@ func (g *Gate) recall(c class) classState {
 	return classState{}
 }
 
-func (g *Gate) isEvicting() bool {
+// mayRelyOnServer reports whether a failed measurement need not be repeated, because the stream refuses and was not crowded.
+func (g *Gate) mayRelyOnServer() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.evicts
+	return g.refuses && len(g.classes) == 0
 }
 
 // suspendChecks leaves the decision to the server for a while.

@@ -20,6 +20,7 @@ type subscription struct {
 	reader        wire.Reader
 	kind, pattern string
 	unhandled     uint64 // the sequence of the oldest event that may be unhandled, whether or not it is held
+	started       uint64 // see groupstate.Position.At
 	hold          groupstate.Hold
 }
 
@@ -38,6 +39,16 @@ func findHolder(subs []subscription, kind string) (h holder) {
 		}
 	}
 	return h
+}
+
+// findStarted returns how far the subscription of a kind has got, or 0 if there is none.
+func findStarted(subs []subscription, kind string) uint64 {
+	for _, s := range subs {
+		if s.kind == kind {
+			return s.started
+		}
+	}
+	return 0
 }
 
 // chooseCutoff returns the sequence before which one round removes history, given the oldest event that it could remove.
@@ -61,7 +72,8 @@ type trimPlan struct {
 	losses map[subscription]int
 }
 
-// planTrim chooses the oldest history of all kinds. last and events describe the whole stream.
+// planTrim chooses the oldest history of all kinds. It spares the events after the sequence last. events is the
+// number in the whole stream.
 func planTrim(subs []subscription, kinds []storedKind, last, events uint64) trimPlan {
 	p := trimPlan{ends: map[string]uint64{}, losses: map[subscription]int{}}
 	oldest := last

@@ -70,7 +70,7 @@ func (s *Space) Trim(ctx context.Context) error {
 // that event and the later ones of its key, at least half of the stream would be history.
 func (s *Space) FindSoleBlocker(ctx context.Context) (uint64, error) {
 	m, err := s.makeSpace(ctx, func(u usage) bool { return !u.isCrowded() })
-	if err != nil || !m.isCrowded() || m.oldest.seq == 0 {
+	if err != nil || !m.isCrowded() || m.oldest.seq == 0 || m.hasHistory() {
 		return 0, err
 	}
 
@@ -101,8 +101,14 @@ type measurement struct {
 	subs   []subscription
 	oldest holder // the oldest held event
 	// isByKind reports that no history is left, so the events of each kind are there because of its own subscriptions.
-	isByKind        bool
-	lacksPermission bool // This node may not purge.
+	isByKind bool
+	denial   string // the subject of a request that the NATS user would need to remove more
+}
+
+// hasHistory reports whether a stream that refuses begins with events that only the permissions keep there.
+func (m measurement) hasHistory() bool {
+	isHeld := m.oldest.seq > 0 && m.oldest.seq <= m.info.State.FirstSeq
+	return m.denial != "" && m.info.Config.Discard == jetstream.DiscardNew && !isHeld
 }
 
 // makeSpace removes history until isEnough reports true or none is left. If the stream is crowded, it tries at least once.
@@ -174,7 +180,7 @@ func (s *Space) listSubscriptions(ctx context.Context, now time.Time) (subs []su
 	for i, c := range checkpoints {
 		for _, kind := range slices.Sorted(maps.Keys(c.Positions)) {
 			p := c.Positions[kind]
-			sub := subscription{reader: readers[i], kind: kind, pattern: p.Pattern, hold: noHold}
+			sub := subscription{reader: readers[i], kind: kind, pattern: p.Pattern, started: p.At, hold: noHold}
 			sub.unhandled, _ = p.Span()
 			if hold, holds := p.Hold(now); holds {
 				sub.hold = hold
@@ -218,7 +224,7 @@ func (s *Space) countFrom(ctx context.Context, h holder) (int, error) {
 // estimateHeld completes the measurement of a node that may not purge. If the stream evicts its history by itself, only the
 // events from the oldest held one on count.
 func (s *Space) estimateHeld(ctx context.Context, m measurement) (_ measurement, err error) {
-	m.lacksPermission = true
+	m.denial = access.Purge(s.stream)
 	m.isByKind = false
 	m.oldest, err = s.findOldest(ctx, m.subs, m.info.State.LastSeq+1)
 	if err != nil || m.info.Config.Discard == jetstream.DiscardNew {
@@ -246,25 +252,57 @@ func (s *Space) trimOnce(ctx context.Context, m *measurement) (hasRemoved bool, 
 		return true, err
 	}
 
-	// A consumer belongs to a group of another cluster. It would not notice events that disappear from the middle.
-	if state.Consumers > 0 {
-		return false, nil
-	}
-	m.isByKind = true
 	return s.trimKinds(ctx, m)
 }
 
 // trimKinds is trimOnce for a stream that begins with a held event.
 func (s *Space) trimKinds(ctx context.Context, m *measurement) (hasRemoved bool, err error) {
+	consumed, err := s.findConsumed(ctx, m)
+	if err != nil || consumed == 0 {
+		return false, err
+	}
 	kinds, err := s.locateKinds(ctx, m)
 	if err != nil {
 		return false, err
 	}
 
-	plan := planTrim(m.subs, kinds, m.info.State.LastSeq, m.events)
+	m.isByKind = consumed == m.info.State.LastSeq
+	plan := planTrim(m.subs, kinds, consumed, m.events)
+	return len(plan.ends) > 0, s.carryOut(ctx, plan, m.info.TimeStamp)
+}
+
+// findConsumed returns the sequence up to which all consumers of the stream are done, or 0 if that is unknown. Consumers belong
+// to the groups of other clusters, which would not notice events that disappear from the middle.
+func (s *Space) findConsumed(ctx context.Context, m *measurement) (uint64, error) {
+	consumed := m.info.State.LastSeq
+	if m.info.State.Consumers == 0 {
+		return consumed, nil
+	}
+
+	consumers, err := read.Consumers(ctx, s.nc, s.stream)
+	if errors.Is(err, natsio.ErrDenied) {
+		m.denial = "$JS.API.CONSUMER.LIST." + s.stream
+		return 0, nil
+	}
+	for _, c := range consumers {
+		if c.NumPending > 0 || c.NumAckPending > 0 {
+			consumed = min(consumed, c.AckFloor.Stream)
+		}
+	}
+	return consumed, err
+}
+
+// carryOut records the losses of a plan, and then removes its events.
+func (s *Space) carryOut(ctx context.Context, plan trimPlan, now time.Time) error {
+	if len(plan.losses) > 0 { // Recording a loss ends the term of that group's dispatcher, which may be the caller.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), natsio.RequestTimeout)
+		defer cancel()
+	}
+
 	for sub, n := range plan.losses {
-		if err := s.groups.RecordLoss(ctx, sub.reader, sub.kind, n, m.info.TimeStamp); err != nil {
-			return false, err
+		if err := s.groups.RecordLoss(ctx, sub.reader, sub.kind, n, now); err != nil {
+			return err
 		}
 		s.log.Error("events were removed before a consumer group handled them: raise the limits of the stream",
 			"kind", sub.kind, "stream", s.stream, "events", n, risk.Attr())
@@ -272,10 +310,10 @@ func (s *Space) trimKinds(ctx context.Context, m *measurement) (hasRemoved bool,
 
 	for _, kind := range slices.Sorted(maps.Keys(plan.ends)) {
 		if _, err := write.Purge(ctx, s.nc, s.stream, s.subjectOf(kind), plan.ends[kind]); err != nil {
-			return false, err
+			return err
 		}
 	}
-	return len(plan.ends) > 0, nil
+	return nil
 }
 
 // locateKinds finds the first event of each kind that may have history.

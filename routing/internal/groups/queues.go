@@ -55,6 +55,8 @@ type key struct {
 	running bool
 	local   bool   // it runs on the dispatcher's own node
 	rank    uint64 // the order in the heap: the sequence of the head, or the time of its retry
+	// hasLostRetries is set from an early dead letter until an event succeeds, because the whole key may be failing.
+	hasLostRetries bool
 }
 
 // head returns the line with the oldest event, or nil. Subscriptions that share an event go in the order of their kinds.
@@ -82,14 +84,13 @@ type subscription struct {
 
 	ready keyHeap
 	// unkeyed holds the events without a key after horizon. They get a key when they are about to start.
-	unkeyed  []entry
-	horizon  uint64 // at least the sequence of every event that has started
-	newest   int64  // see groupstate.Position
-	size     int    // unfinished events
-	retrying int    // keys in queues.delayed
-	skipped  int    // events that were skipped while they were running, and still are
-	// isHealthy reports that the latest first attempt at an event has succeeded. That tells a bad event from an outage.
-	isHealthy bool
+	unkeyed   []entry
+	horizon   uint64 // at least the sequence of every event that has started
+	newest    int64  // see groupstate.Position
+	size      int    // unfinished events
+	retrying  int    // keys in queues.delayed
+	skipped   int    // events that were skipped while they were running, and still are
+	isHealthy bool   // see groupstate.Position
 
 	lost    int
 	lostAt  int64

@@ -29,7 +29,7 @@ func (q *queues) snapshot(cursor uint64, limit int) map[string]*groupstate.Posit
 	all := make(map[string]*groupstate.Position, len(subs))
 	for i, s := range subs {
 		p := &groupstate.Position{
-			ID: s.start.ID, Pattern: s.start.Pattern, Active: true, At: s.horizon, Newest: s.newest,
+			ID: s.start.ID, Pattern: s.start.Pattern, Active: true, At: s.horizon, Newest: s.newest, Healthy: s.isHealthy,
 			Consumer: s.start.Consumer, Lost: s.lost, LostAt: s.lostAt, Marks: map[string]groupstate.Mark{},
 		}
 		if s.rate.IsLimited() && !s.bucket.FullAt.IsZero() {

@@ -57,7 +57,7 @@ func (d *dispatcher) startFreeingSpace(b groupstate.Bounds) {
 // limited, and its subscription handles other events.
 func (q *queues) findExpendable() (lines []*line) {
 	for _, k := range q.delayed {
-		if l := k.head(); l.mayEnd && l.sub.isHealthy {
+		if l := k.head(); l.mayEnd && l.sub.isHealthy && !k.hasLostRetries {
 			lines = append(lines, l)
 		}
 	}

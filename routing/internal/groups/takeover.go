@@ -169,7 +169,7 @@ func (d *dispatcher) activate(kind string, p *groupstate.Position) error {
 	}
 	first, last := p.Span()
 	d.cursor, d.lastStarted = min(d.cursor, first-1), max(d.lastStarted, min(last, d.bounds.Last))
-	s := &subscription{kind: kind, start: p, horizon: p.At, newest: p.Newest, lost: p.Lost, lostAt: p.LostAt}
+	s := &subscription{kind: kind, start: p, horizon: p.At, newest: p.Newest, isHealthy: p.Healthy, lost: p.Lost, lostAt: p.LostAt}
 	for _, m := range p.Marks {
 		if m.From <= d.bounds.Gone && d.bounds.Evicts {
 			s.missing += m.Count
