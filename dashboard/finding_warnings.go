@@ -68,6 +68,9 @@ func describeRetentionRisk(s *State, sub cluster.SubscriptionOverview) Finding {
 	}
 	f.Detail = fmt.Sprintf("It lags by %s. The oldest has used %.0f %% of the retention, and is removed %s. "+
 		"Let the group catch up, or raise the retention.", formatCount(sub.Lag, "event"), 100*sub.RetentionUsed, when)
+	if sub.Stream == "" && !isLimitedByAge(sub, s.Time) {
+		f.Detail += " Until it has had no node for an hour, its publishers get ErrFull instead."
+	}
 	return f
 }
 

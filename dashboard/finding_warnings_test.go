@@ -10,10 +10,12 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
 )
 
 func TestGroupIsWarnedBeforeItLosesEventsBySize(t *testing.T) {
+	natstest.Heavy(t)
 	runScene(t, func(s *scene) {
 		s.must(s.subscribe().Leave(s.t.Context()))
 		_, err := s.sender.Streams().Update(s.t.Context(), "events", cluster.StreamLimits{MaxBytes: 1 << 20})
@@ -26,15 +28,16 @@ func TestGroupIsWarnedBeforeItLosesEventsBySize(t *testing.T) {
 		publish(6)
 		s.wait(restartGrace)
 		check, _, state := s.diagnose("group_at_risk")
-		s.wantText(check.Found+check.Fix+scrape(s.sender), "lags by 6 events", "after about 0.4 MiB",
-			"catga streams set events --max-bytes 3145728", `catga_group_retention_used_ratio{group="billing",kind="billing.on.job"} 0.5`)
+		s.wantText(check.Found+check.Fix+scrape(s.sender), "lags by 6 events", "after about 0.3 MiB",
+			"catga streams set events --max-bytes 3145728", `catga_group_retention_used_ratio{group="billing",kind="billing.on.job"} 0.6`)
 		if got := codes(state); got != "group_down group_at_risk node_absent" {
 			s.t.Errorf("before the loss, the findings are %s", got)
 		}
 
+		s.wait(time.Hour) // Until then, the group holds its events.
 		publish(7)
 		check, _, state = s.diagnose("group_lost")
-		s.wantText(check.Found+scrape(s.sender), "up to 3 events", `catga_group_lost_events{group="billing",kind="billing.on.job"} 3`)
+		s.wantText(check.Found+scrape(s.sender), "up to 5 events", `catga_group_lost_events{group="billing",kind="billing.on.job"} 5`)
 		// EVENTS is full by design.
 		if got := codes(state); strings.Contains(got, "stream_f") {
 			s.t.Errorf("after the loss, the findings are %s", got)

@@ -129,7 +129,8 @@ var exceptions = []exception{
 	{
 		name: "no-space", page: "guarantees.md",
 		sentence: "`Send` returns `ErrFull`, and due messages wait. Queued work, `Cancel`, `Delete` and `Drop` continue. " +
-			"Events and topics evict their oldest messages. | Within a minute after there is space",
+			"Events [wait for their subscriptions](events.md#retention-and-lag), and topics evict their oldest messages. | " +
+			"Within a minute after there is space",
 		faults: spaceFaults, effects: delay, recovery: minute,
 	},
 	{

@@ -127,6 +127,8 @@ func ListUnsimulated() []string {
 		"The options of `Start` can change",
 		// The simulated servers have ample storage. Package limits tests growth with real ones.
 		"grows before it rejects",
+		"Growth does not undo a change",
+		"A full bucket [drops",           // No program stores enough results. Package jobs fills a small bucket in fake time.
 		"written in a SQL transaction",   // A database does not run in fake time.
 		"lets the relay delete the rows", // Package sqltx tests that with a fake database.
 		// The simulator restarts nats-server without package embedded. Package disks tests damage with real processes.
