@@ -190,9 +190,15 @@ func (c limitCase) run(t *testing.T) {
 		return
 	}
 	sizes := readFinalSizes(ctx, s.Node)
-	for _, name := range []string{"jobs", "waits", "events", "topics", "lanes", "state.accounts", "state.stock"} {
-		if sizes[name]*c.ratio < sizes["work"] {
-			t.Errorf("%s has less than its share: %v", name, sizes)
+	// Of the streams that Join creates, work grows and later keeps its first size.
+	for first, optional := range map[string][]string{
+		"work":  {"jobs", "lanes", "state.accounts", "state.stock"},
+		"later": {"waits", "events", "topics"},
+	} {
+		for _, name := range optional {
+			if sizes[name]*c.ratio < sizes[first] {
+				t.Errorf("%s has less than its share: %v", name, sizes)
+			}
 		}
 	}
 }

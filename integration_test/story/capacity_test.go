@@ -35,7 +35,11 @@ func TestAsMuchFitsAsBefore(t *testing.T) {
 			before := fitted[previous][i]
 			after := fitted[current][i]
 			t.Logf("%d GB, %s: %d MiB before, and %d MiB now", gigabytes, operation, before>>20, after>>20)
-			if before == 0 || after < before*98/100 {
+			want := before
+			if operation == "delayed-message" { // They may fill half of a stream that keeps its first size.
+				want = min(before, gigabytes<<30/15/2)
+			}
+			if before == 0 || after < want*98/100 {
 				t.Errorf("%d GB, %s: %d bytes fit, and %d with the previous release", gigabytes, operation, after, before)
 			}
 		}
