@@ -136,12 +136,19 @@ func TestAcceptedWorkFinishesAfterAFullAccount(t *testing.T) {
 		l.join("b", work.register)
 		logs.takeAllSpace(l.ctx())
 		l.must(logs.stream.Purge(l.ctx(), jetstream.WithPurgeKeep(100)))
-		natstest.Eventually(l, "the account has space", func() bool { return a.Publish(l.ctx(), paid{"event"}) == nil })
-		l.must(errors.Join(
-			a.Send(l.ctx(), cluster.Any(), task{Name: "retry"}), a.Send(l.ctx(), cluster.To("b"), task{Name: "mail"}),
-			a.Send(l.ctx(), cluster.Key("k"), task{Name: "key"}), a.Send(l.ctx(), cluster.Lane("l"), report{"lane"}),
-			a.Send(l.ctx(), cluster.Any(), task{Name: "delayed"}, cluster.After(8*time.Second)),
-		))
+		for _, send := range []func() error{
+			func() error { return a.Publish(l.ctx(), paid{"event"}) },
+			func() error { return a.Send(l.ctx(), cluster.Any(), task{Name: "retry"}) },
+			func() error { return a.Send(l.ctx(), cluster.To("b"), task{Name: "mail"}) },
+			func() error { return a.Send(l.ctx(), cluster.Key("k"), task{Name: "key"}) },
+			func() error { return a.Send(l.ctx(), cluster.Lane("l"), report{"lane"}) },
+			func() error {
+				return a.Send(l.ctx(), cluster.Any(), task{Name: "delayed"}, cluster.After(8*time.Second))
+			},
+		} {
+			// The leader of each stream learns of the free space in its own time.
+			natstest.Eventually(l, "the account has space", func() bool { return send() == nil })
+		}
 
 		logs.takeAllSpace(l.ctx()) // On a busy machine, this can take longer than the outage.
 		outage, end := context.WithTimeout(l.Context(), 15*time.Second)
