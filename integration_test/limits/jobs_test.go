@@ -274,8 +274,16 @@ func TestFinishedJobsMakeRoomOnThreeServers(t *testing.T) {
 	s.startWorker(cluster.Config{}, 1000)
 	run := func(from, to int) {
 		for n := from; n < to; n++ {
-			s.must(s.start(n))
-			_, err := jobs.Result[string](s.ctx, s.web, fmt.Sprint(n))
+			err := s.start(n)
+			for ; errors.Is(err, cluster.ErrFull); err = s.start(n) { // IDs outrank results that are too young to drop.
+				oldest, err := jobs.Get(s.ctx, s.web, "0")
+				if err != nil || !oldest.ResultDropped {
+					t.Fatalf("job %d is refused, and the oldest is %+v: %v", n, oldest, err)
+				}
+				time.Sleep(5 * time.Second)
+			}
+			s.must(err)
+			_, err = jobs.Result[string](s.ctx, s.web, fmt.Sprint(n))
 			s.must(err)
 		}
 	}
