@@ -10,10 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
 	"github.com/catga/catga-go/dashboard"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/jobs"
 )
 
@@ -125,7 +129,7 @@ func TestSchedulePauseOutlastsDeploys(t *testing.T) {
 	})
 }
 
-func TestSuspiciousDeclarationsWarn(t *testing.T) {
+func TestReplacingAnotherNodesDeclarationWarns(t *testing.T) {
 	natstest.Heavy(t)
 	clustertest.FakeTime(t, func(t *testing.T) {
 		var log natstest.Transcript
@@ -149,12 +153,50 @@ func TestSuspiciousDeclarationsWarn(t *testing.T) {
 		declare(canary, "@weekly", "")
 		time.Sleep(time.Minute) // The nodes no longer count as starting.
 		declare(stable, "@daily", "")
-		declare(canary, "0 16 */2 * 6", "cron of Linux")
-		declare(canary, "0 16 1-31/2 * 6", "")
-		for range 10 {
-			declare(stable, "0 12 * * ? *", "AWS")
+	})
+}
+
+func TestSpecOfAnotherSchedulerIsRefused(t *testing.T) {
+	clustertest.FakeTime(t, func(t *testing.T) {
+		var log natstest.Transcript
+		n := clustertest.New(t).Join(cluster.Config{Log: log.WarnLogger()}, countDigests(new(atomic.Int32)))
+		for name, c := range map[string]struct{ spec, stored, fix string }{
+			"aws":   {"0 12 * * ? *", "0 12 * * ? *", "0 12 * * *"},
+			"linux": {"0 16 */2 * 6", "0 0 16 */2 * 6", "0 16 1-31/2 * 6"},
+		} {
+			declare := func(spec string) error { return n.Schedule(t.Context(), name, spec, tenantDigest{}) }
+			expectRefusal := func(when string) {
+				t.Helper()
+				if err := declare(c.spec); !errors.Is(err, cluster.ErrSchedule) || !strings.Contains(err.Error(), `"`+c.fix+`"`) {
+					t.Errorf("%s, Schedule(%q) = %v, want ErrSchedule with %q", when, c.spec, err, c.fix)
+				}
+			}
+			expectRefusal("for a new schedule")
+			check(t, declare(c.fix))
+			expectRefusal("over another spec")
+
+			// An earlier release has accepted the spec.
+			js, err := jetstream.New(n.Conn())
+			check(t, err)
+			subject := wire.Cluster(n.Cluster()).ScheduleSubject(name)
+			streamName, err := js.StreamNameBySubject(t.Context(), subject)
+			check(t, err)
+			stream, err := js.Stream(t.Context(), streamName)
+			check(t, err)
+			m, err := stream.GetLastMsgForSubject(t.Context(), subject)
+			check(t, err)
+			m.Header.Set(wire.HeaderSchedule, c.stored)
+			m.Header.Set(wire.HeaderDelay, c.stored)
+			m.Header.Del(jetstream.ExpectedLastSubjSeqHeader)
+			_, err = js.PublishMsg(t.Context(), &nats.Msg{Subject: subject, Header: m.Header, Data: m.Data})
+			check(t, err)
+
+			check(t, declare(c.spec))
+			check(t, n.Schedule(t.Context(), name, c.spec, tenantDigest{}, cluster.SkipIfBusy()))
 		}
-		declare(stable, "0 12 * * ? *", "")
+		if log.String() != "" {
+			t.Errorf("the node logs %q, want nothing", &log)
+		}
 	})
 }
 

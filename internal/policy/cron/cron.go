@@ -44,9 +44,11 @@ func Parse(spec, zone string) (line, inZone string, err error) {
 		return "", "", fmt.Errorf("%.40q... has %d bytes, and the limit is %d", spec, len(spec), maxSpecBytes)
 	}
 	words := strings.Fields(spec)
+	var prefix []string
 	if len(words) > 0 { // Other schedulers put the time zone in front of the expression.
 		if name, ok := strings.CutPrefix(strings.TrimPrefix(words[0], "CRON_"), "TZ="); ok {
-			zone, words = name, words[1:]
+			zone = name
+			prefix, words = words[:1], words[1:]
 		}
 	}
 	switch {
@@ -62,6 +64,9 @@ func Parse(spec, zone string) (line, inZone string, err error) {
 		line, err = parseDescriptor(words)
 	default:
 		line, err = parseFields(words)
+		if err != nil && looksLikeAWS(words) {
+			err = explainAWS(prefix, words)
+		}
 	}
 	switch {
 	case err != nil:

@@ -1,38 +1,69 @@
 package cron
 
 import (
+	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
-func TestLooksLikeAWS(t *testing.T) {
-	for spec, want := range map[string]bool{
-		"0 12 * * ? *": true, "0 12 ? * 2 *": true, "TZ=UTC 0 12 * * ? *": true,
-		"0 0 12 * * ?": false, "0 0 12 ? * mon": false, "0 12 * * ?": false, "TZ=UTC 0 12 * ? *": false, "@daily": false,
+func TestCheckDialectGivesTheLineToWrite(t *testing.T) {
+	for spec, want := range map[string][]string{
+		"0 12 * * ? *":         {"0 12 * * *", "0 12 * * * *"},
+		"0 12 ? * 2 *":         {"0 12 * * mon", "0 12 * * 2 *"},
+		"0/15 8 ? * 2-6/2,7 *": {"0/15 8 * * mon-fri/2,sat", "0/15 8 * * 2-6/2,7 *"},
+		"TZ=UTC 0 12 * * ? *":  {"TZ=UTC 0 12 * * *", "TZ=UTC 0 12 * * * *"},
+
+		"0 16 */2 * 6":          {"0 16 * * 6", "0 16 1-31/2 * 6"},
+		"0 0 1-7 * */7":         {"0 0 * * */7", "0 0 1-7 * 0-6/7"},
+		"0 0 */2 * */2":         {"0 0 * * */2", "0 0 1-31/2 * 0-6/2"},
+		"0 0 16 */2,10 * sat":   {"0 0 16 * * sat", "0 0 16 1-31/2,10 * sat"},
+		"TZ=UTC 0 16 */2 * 0-6": {"TZ=UTC 0 16 * * 0-6", "TZ=UTC 0 16 1-31/2 * 0-6"},
+
+		"0 0 12 * * ?": nil, "0 0 12 ? * mon": nil, "0 12 * * ?": nil, "TZ=UTC 0 12 * ? *": nil,
+		"0 16 */2 * *": nil, "0 16 */2 * ?": nil, "0 16 */1 * 6": nil, "0 16 1-31/2 * 6": nil, "*/5 */2 1 */3 6": nil,
+		"@daily": nil, "@every 5m": nil,
 	} {
 		if _, _, err := Parse(spec, ""); err != nil {
 			t.Errorf("Parse(%q) = %v, want nil", spec, err)
 		}
-		if got := LooksLikeAWS(spec); got != want {
-			t.Errorf("LooksLikeAWS(%q) = %v, want %v", spec, got, want)
+
+		err := CheckDialect(spec)
+		if got := listSuggestions(t, err); !slices.Equal(got, want) || (err == nil) != (want == nil) {
+			t.Errorf("CheckDialect(%q) = %v, want the suggestions %q", spec, err, want)
 		}
 	}
 }
 
-func TestJoinsDaysUnlikeLinux(t *testing.T) {
-	for spec, want := range map[string]bool{
-		"0 16 */2 * 6": true, "0 0 1-7 * */7": true, "0 0 */2 * */2": true, "0 0 16 */2,10 * sat": true, "TZ=UTC 0 16 */2 * 0-6": true,
-		"0 16 */2 * *": false, "0 16 */2 * ?": false, "0 16 */1 * 6": false, "0 16 1-31/2 * 6": false, "*/5 */2 1 */3 6": false,
-		"@daily": false, "@every 5m": false,
+func TestParseTranslatesAnInvalidLineOfAWS(t *testing.T) {
+	for spec, want := range map[string]string{
+		"0 18 ? * MON-FRI *":       `write "0 18 * * MON-FRI"`,
+		"TZ=UTC 0 8 25 * ? *":      `write "TZ=UTC 0 8 25 * *"`,
+		"15 10 * * ? 2030":         `write "15 10 * * *", and check the year`,
+		"15 10 ? * 6L *":           "L, W and #",
+		"15 10 L * ? *":            "L, W and #",
+		"0 0 25 * * ? not-a-field": "found 7 fields",
 	} {
-		line, _, err := Parse(spec, "")
-		if err != nil {
-			t.Fatalf("Parse(%q) = %v, want nil", spec, err)
+		_, _, err := Parse(spec, "")
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("Parse(%q) = %v, want an error with %q", spec, err, want)
 		}
-		if got := JoinsDaysUnlikeLinux(line); got != want {
-			t.Errorf("JoinsDaysUnlikeLinux(%q) = %v, want %v", line, got, want)
-		}
+		listSuggestions(t, err)
 	}
+}
+
+// listSuggestions returns the lines that err says to write, and checks that they are accepted.
+func listSuggestions(t *testing.T, err error) (lines []string) {
+	t.Helper()
+	for _, match := range regexp.MustCompile(`write "([^"]*)"`).FindAllStringSubmatch(fmt.Sprint(err), -1) {
+		line := match[1]
+		if _, _, err := Parse(line, ""); err != nil || CheckDialect(line) != nil {
+			t.Errorf("the suggestion %q is refused: %v, %v", line, err, CheckDialect(line))
+		}
+		lines = append(lines, line)
+	}
+	return lines
 }
 
 func TestTrailingZoneSuggestsIn(t *testing.T) {
