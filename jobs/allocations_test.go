@@ -64,7 +64,7 @@ func TestAllocationsPerJob(t *testing.T) {
 	}
 
 	// The limits leave about a dozen for noise.
-	for name, limit := range map[string]uint64{"Start": 112, "StartBatch": 83, "a run in a backlog": 126} {
+	for name, limit := range map[string]uint64{"Start": 135, "StartBatch": 83, "a run in a backlog": 176} {
 		if usesRaceDetector() { // It defeats pools at random.
 			limit += limit / 4
 		}

@@ -1,3 +1,2 @@
-// Package lazy has variants of the standard library's ticker and contexts that cost nothing until they are needed. They
-// keep an idle node asleep, and a short handler cheap.
+// Package lazy has a ticker that skips the ticks at which nothing is due, which keeps an idle node asleep.
 package lazy
