@@ -50,7 +50,7 @@ func TestValuesOfFiles(t *testing.T) {
 	}
 }
 
-// A secret is not changed, because another machine may show it as it is. The log warns, and does not show it.
+// A secret is not changed, because another machine may show it as it is. The log does not show it.
 func TestSecretsOfFiles(t *testing.T) {
 	natstest.Scenario(t)
 	for _, secret := range []string{"hunter2\n", `"hunter2"`, " hunter2", "\ufeffhunter2"} {
@@ -62,24 +62,8 @@ func TestSecretsOfFiles(t *testing.T) {
 			continue
 		}
 		nc.Close()
-		if log.count("on all machines") != 1 || log.count("hunter2") > 0 {
+		if log.count("hunter2") > 0 {
 			t.Errorf("%q: the log says %q", secret, *log.texts)
-		}
-	}
-}
-
-// What works is not refused, although another value is probably meant.
-func TestDoubtfulValues(t *testing.T) {
-	for want, c := range map[string]Config{
-		`Token has white space or quotes around it`:          {Addr: ":0", Token: `"t"`},
-		`Cluster.Secret has white space or quotes around it`: {Dir: "d", Cluster: Cluster{Name: "shop", Addr: ":1", Peers: []string{"a:1", "b:1", "c:1"}, Secret: "'s'"}},
-		`copy it unchanged to OldEncryptionKey`:              {Dir: "d", EncryptionKey: `"k"`},
-		`MaxStore is 10: use 0 for the default, or bytes`:    {MaxStore: 10},
-		`MaxMemory is 512: use 0 for the default, or bytes`:  {MaxMemory: 512},
-		`SyncEvery is 5ns: use`:                              {SyncEvery: 5},
-	} {
-		if s, err := c.validate(); err != nil || len(s.warnings) != 1 || !strings.Contains(s.warnings[0], want) {
-			t.Errorf("%q, %v, want %q", s.warnings, err, want)
 		}
 	}
 }
@@ -106,8 +90,6 @@ func TestWrongValuesAreNamed(t *testing.T) {
 		`Addr "localhost" is not host:port`:                 {Addr: "localhost"},
 		`Monitor "8222" is not host:port`:                   {Monitor: "8222"},
 		`Name "nats-1.example.com" must be`:                 {Name: "nats-1.example.com"},
-		`MaxStore is -1: use 0 for the default, or bytes`:   {MaxStore: -1},
-		`SyncEvery is -1ns: use`:                            {SyncEvery: -1},
 		`Users[0] "u" has "c..d", which is not a subject`:   {Addr: ":0", Users: []User{{Name: "u", Password: "p", Publish: []string{"c..d"}}}},
 		`Cluster.Peers contains "a:1" twice`:                peers("a:1", "b:1", "a:1"),
 		`Cluster.Peers has "http://a:1", which is not host`: peers("http://a:1", "b:1", "c:1"),
@@ -160,7 +142,7 @@ func TestErrorsOfTheServerSayWhatToDo(t *testing.T) {
 	}{
 		"a port for monitoring that is taken": {Config{Monitor: l.Addr().String()}, ErrAddrInUse, "another program listens on " + l.Addr().String()},
 		"a file instead of the store":         {Config{Dir: dir}, ErrDirUnusable, "move the file away"},
-		"an address of another machine":       {Config{Addr: "[fe80::dead%lo]:4222"}, ErrFailed, "use an address of this machine"},
+		"an address of another machine":       {Config{Addr: "[fe80::dead%lo]:4222", Token: "t"}, ErrFailed, "use an address of this machine"},
 	} {
 		if _, err := Start(t.Context(), c.cfg); !errors.Is(err, c.is) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", name, err, c.want)

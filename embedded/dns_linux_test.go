@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/catga/catga-go/embedded/internal/peering"
 	"github.com/catga/catga-go/internal/natstest"
 )
@@ -127,6 +129,7 @@ func TestFurtherCopyBehindOneNameIsAClient(t *testing.T) {
 	cfgs, addrs := behindOneName(t, 5)
 	for i := range cfgs {
 		cfgs[i].Addr = "nats.test.example:0" // A server does not advertise a literal loopback address to such peers.
+		cfgs[i].AllowAnonymous = true
 	}
 	dns := natstest.ReplaceDNS(t)
 	dns.Set(peersName, addrs[:3]...)
@@ -219,4 +222,35 @@ func TestRoutesAndProbesWorkWhileDNSIsDown(t *testing.T) {
 	natstest.Eventually(t, "the routes are closed", func() bool { return own.NATS.NumRoutes() == 0 })
 	rejoin()
 	natstest.Eventually(t, "the routes are back", func() bool { return own.CountServers() == 3 })
+}
+
+// The host names make the addresses public, although they resolve to loopback.
+func TestAnonymousClusterGetsATokenInARollingRestart(t *testing.T) {
+	natstest.Scenario(t)
+	cfgs := withHostNames(t, natstest.ReplaceDNS(t))
+	for i := range cfgs {
+		cfgs[i].Token = ""
+	}
+	_, err := Start(t.Context(), cfgs[0])
+	wantError(t, err, ErrConfig, "needs a login")
+
+	for i := range cfgs {
+		cfgs[i].AllowAnonymous = true
+	}
+	servers := startAll(t, cfgs)
+	replicated(t, servers[0].Conn())
+
+	for i := range cfgs {
+		expectAccount(t, servers[i], nats.Token(""), "$G")
+		must(0, servers[i].Close())
+
+		cfgs[i].Token = "first"
+		servers[i] = start(t, cfgs[i])
+		expectAccount(t, servers[i], nats.Token(""), "")
+		expectAccount(t, servers[i], nats.Token("first"), "$G")
+
+		if err := put(within(t, time.Minute), jetStream(t, servers[i].Conn()), fmt.Sprint(i)); err != nil {
+			t.Fatalf("after server %d got the token, a write fails: %v", i, err)
+		}
+	}
 }

@@ -71,7 +71,8 @@ package embedded
 //   - phases.go says what Start does, in which order, and when it gives up. start.go runs those phases, and member.go
 //     observes the server that they launch.
 //   - server.go, dial.go and system.go hold the rest of the API. config.go, cluster.go and users.go validate the
-//     configuration, env.go reads it from the environment, and options.go translates it for nats-server.
+//     configuration, and hazards.go adds what only a server refuses. env.go reads it from the environment, and options.go
+//     translates it for nats-server.
 //   - election.go chooses the election timeout of a clustered server.
 //   - role.go decides whether a copy of the program runs a server, and client.go connects one that does not.
 //   - internal/instance runs one nats-server, and internal/datadir manages its directory.

@@ -128,7 +128,7 @@ func TestListener(t *testing.T) {
 func TestClientURLOfAllInterfacesIsLocal(t *testing.T) {
 	natstest.Scenario(t)
 	for _, addr := range []string{":0", "0.0.0.0:0"} {
-		s := start(t, Config{Addr: addr})
+		s := start(t, Config{Addr: addr, AllowAnonymous: true})
 		if !strings.HasPrefix(s.ClientURL(), "nats://127.0.0.1:") {
 			t.Errorf("Addr %q: url %q", addr, s.ClientURL())
 		}
@@ -155,7 +155,7 @@ func TestPortTaken(t *testing.T) {
 // The address is scoped to the loopback interface, which does not have it.
 func TestAddressOfAnotherMachine(t *testing.T) {
 	natstest.Scenario(t)
-	_, err := Start(t.Context(), Config{Addr: "[fe80::dead%lo]:4222"})
+	_, err := Start(t.Context(), Config{Addr: "[fe80::dead%lo]:4222", Token: "t"})
 	if !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "cannot listen on [fe80::dead%lo]:4222") {
 		t.Errorf("err %v", err)
 	}
@@ -464,18 +464,14 @@ func (r records) Handle(_ context.Context, rec slog.Record) error {
 func TestLog(t *testing.T) {
 	natstest.Scenario(t)
 	r := records{mu: new(sync.Mutex), texts: new([]string)}
-	s := start(t, Config{Addr: ":0", Log: slog.New(r)})
+	s := start(t, Config{Addr: "127.0.0.1:0", Log: slog.New(r)})
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
 	all := strings.Join(*r.texts, "\n")
-	for _, want := range []string{"INFO the NATS server is ready", "WARN other machines can read and write everything"} {
-		if !strings.Contains(all, want) {
-			t.Errorf("the log lacks %q:\n%s", want, all)
-		}
+	if want := "INFO the NATS server is ready"; !strings.Contains(all, want) {
+		t.Errorf("the log lacks %q:\n%s", want, all)
 	}
-	// nats-server logs this error on a machine that has only a loopback interface.
-	all = strings.ReplaceAll(all, `ERROR nats-server: Address "0.0.0.0" can not be resolved`, "")
 	if strings.Contains(all, "DEBUG") || strings.Contains(all, "ERROR") {
 		t.Errorf("log:\n%s", all)
 	}

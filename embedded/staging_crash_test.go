@@ -44,8 +44,10 @@ func spawnServer(t *testing.T, cfgs []Config, server int, crashAt string, output
 	cmd := natstest.Command(within(t, 3*time.Minute), crashAt)
 	cmd.Env = append(cmd.Env, fmt.Sprint("CATGA_GROW=", cfg.Cluster.Grow), "CATGA_RESTORE_FROM="+cfg.RestoreFrom,
 		"CATGA_ADDR=127.0.0.1:0", "CATGA_DIR="+cfg.Dir,
-		"CATGA_ENCRYPTION_KEY="+cfg.EncryptionKey, "CATGA_PEER_ADDR="+cfg.Cluster.Addr,
-		"CATGA_PEERS="+strings.Join(cfg.Cluster.Peers, ","))
+		"CATGA_PEER_ADDR="+cfg.Cluster.Addr, "CATGA_PEERS="+strings.Join(cfg.Cluster.Peers, ","))
+	if cfg.EncryptionKey != "" {
+		cmd.Env = append(cmd.Env, "CATGA_ENCRYPTION_KEY="+cfg.EncryptionKey)
+	}
 	cmd.Stderr = t.Output()
 	lines := bufio.NewScanner(must(cmd.StdoutPipe()))
 	must(0, cmd.Start())

@@ -11,20 +11,16 @@ import (
 	"github.com/catga/catga-go/embedded/internal/failure"
 	"github.com/catga/catga-go/embedded/internal/instance"
 	"github.com/catga/catga-go/internal/natsio/access"
-	"github.com/catga/catga-go/internal/setting"
 )
 
 // systemProbeTimeout ends the request of hasSystemAccess if a wildcard subscriber suppresses "no responders".
 const systemProbeTimeout = 3 * time.Second
 
-// validateOperator reports problems and warnings about Cluster.OperatorPassword.
-func (c Config) validateOperator(problem, warn func(format string, args ...any)) {
+// validateOperator reports the problems of Cluster.OperatorPassword.
+func (c Config) validateOperator(problem func(format string, args ...any)) {
 	password := c.Cluster.OperatorPassword
 	if password == "" {
 		return
-	}
-	if err := setting.CheckSecret(password); err != nil {
-		warn("Cluster.OperatorPassword %v", err)
 	}
 	if slices.ContainsFunc(c.Users, func(u User) bool { return u.Name == instance.OperatorUser }) {
 		problem("Users has the name %q, which Cluster.OperatorPassword needs: rename that user", instance.OperatorUser)

@@ -17,7 +17,7 @@ import (
 // expectAccount checks the account that a login leads to, which is empty for a refusal.
 func expectAccount(t *testing.T, s *Server, login nats.Option, want string) {
 	t.Helper()
-	nc, err := nats.Connect(s.ClientURL(), login)
+	nc, err := nats.Connect(s.ClientURL(), login, nats.IgnoreDiscoveredServers())
 	if err != nil {
 		if want != "" || !errors.Is(err, nats.ErrAuthorization) {
 			t.Errorf("the login failed with %v, want the account %q", err, want)

@@ -1,7 +1,6 @@
 package embedded
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -37,8 +36,8 @@ type User struct {
 	Responses int
 }
 
-// validateUsers returns a trimmed copy of users, and reports problems and warnings.
-func validateUsers(users []User, problem, warn func(format string, args ...any)) []User {
+// validateUsers returns a trimmed copy of users, and reports their problems.
+func validateUsers(users []User, problem func(format string, args ...any)) []User {
 	users = slices.Clone(users)
 	seen := map[string]bool{}
 	for i := range users {
@@ -46,9 +45,6 @@ func validateUsers(users []User, problem, warn func(format string, args ...any))
 		u.NKey = setting.Clean(u.NKey)
 		u.Publish, u.Subscribe = trimSubjects(u.Publish), trimSubjects(u.Subscribe)
 		id := u.Name + u.NKey
-		if err := cmp.Or(setting.CheckSecret(u.Name), setting.CheckSecret(u.Password)); err != nil {
-			warn("Users[%d] has a Name or Password that %v", i, err)
-		}
 		for _, s := range slices.Concat(u.Publish, u.Subscribe) {
 			if subject, _, _ := strings.Cut(s, " "); !server.IsValidSubject(subject) { // A queue group may follow.
 				problem("Users[%d] %.200q has %.200q, which is not a subject", i, id, s)
@@ -158,7 +154,7 @@ func (s *Server) setUsers(users []User) error {
 	}
 	cfg := s.inst.set.Config
 	cfg.Users = users
-	set, err := cfg.validate()
+	set, err := cfg.validateServer()
 	if err != nil {
 		return err
 	}

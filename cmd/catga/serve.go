@@ -35,8 +35,8 @@ Existing data is never replaced.
 When a server crashes, writes to the streams that it led stall for one to two times --election-timeout. A new cluster
 has 1.5s, and an existing one keeps its timeout. A server that pauses for longer than the timeout causes an election.
 
-If other machines can reach the server, set --token and --secret. Both are sent in plain text, because this command
-has no TLS. For TLS or per-user permissions, run nats-server or use package embedded in your own program.
+A server that other machines can reach needs --token, and in a cluster --secret. Both are sent in plain text, because
+this command has no TLS. For TLS or per-user permissions, run nats-server or use package embedded in your own program.
 
 Every flag can also be set with an environment variable, which keeps secrets out of the process list.`,
 		Example: `  catga serve                                       # standalone, local clients only
@@ -44,6 +44,9 @@ Every flag can also be set with an environment variable, which keeps secrets out
   CATGA_TOKEN=... CATGA_SECRET=... catga serve --name nats-1 --addr :4222 \
     --peers nats-1=host1:6222,nats-2=host2:6222,nats-3=host3:6222  # one of three`,
 		RunE: func(c *cobra.Command, _ []string) error {
+			if err := rejectEmptyFlags(c.Flags(), "peers", "encryption-key", "operator-password"); err != nil {
+				return err
+			}
 			if err := setFlagsFromEnv(c, "election-timeout", "verbose"); err != nil {
 				return err
 			}
@@ -66,6 +69,7 @@ Every flag can also be set with an environment variable, which keeps secrets out
 	f.String("name", "", "server name (default: random, saved in --dir)")
 	f.String("token", "", "token that clients must present: nats://TOKEN@host:port")
 	f.String("old-token", "", "the previous token, which clients may also present during a rotation")
+	f.Bool("allow-anonymous", false, "admit other machines without a token, if the network authenticates them")
 	f.String("encryption-key", "",
 		"encrypt --dir with this key; without it, the data is unrecoverable")
 	f.String("old-encryption-key", "", "the previous key, for the first start after a key rotation")

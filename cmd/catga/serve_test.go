@@ -80,15 +80,15 @@ func TestServeFromAnEnvFile(t *testing.T) {
 	natstest.Scenario(t)
 	t.Chdir(t.TempDir())
 	for name, value := range map[string]string{
-		"CATGA_ADDR": `"127.0.0.1:0"`, "CATGA_DIR": `""`, "CATGA_PEERS": `""`, "CATGA_SYNC_EVERY": `"1s"`, "CATGA_MAX_STORE": "'1000000'\n",
+		"CATGA_ADDR": `"127.0.0.1:0"`, "CATGA_DIR": `"data"`, "CATGA_NAME": `""`, "CATGA_SYNC_EVERY": `"1s"`, "CATGA_MAX_STORE": "'1000000'\n",
 	} {
 		t.Setenv(name, value)
 	}
 	b := begin(t, "serve")
 	b.until(t, ready)
 	b.until(t, `Ctrl-C`)
-	if _, err := os.Stat("catga-data"); err != nil {
-		t.Errorf("messages are not kept in the default directory: %v", err)
+	if _, err := os.Stat("data"); err != nil {
+		t.Errorf("messages are not kept in the directory without quotes: %v", err)
 	}
 	b.stop()
 	t.Setenv("CATGA_PEERS", "a:1,\nb:1,\nc:1\n")
@@ -96,6 +96,19 @@ func TestServeFromAnEnvFile(t *testing.T) {
 	if r := s.run(t, "serve", "--peer-addr", "x"); !strings.Contains(r.out, "Waiting for the other servers: a:1, b:1, c:1\n") {
 		t.Errorf("%+v", r)
 	}
+}
+
+func TestServeRefusesToExposeOrSplitItsData(t *testing.T) {
+	t.Chdir(t.TempDir())
+	s := &shop{}
+	s.want(t, 2, `needs a login.*CATGA_TOKEN`, "serve", "--addr", "192.0.2.1:4222")
+	s.want(t, 2, `CATGA_PEERS is not set`, "serve", "--secret", "s")
+	for _, flag := range []string{"--peers", "--encryption-key", "--operator-password"} {
+		s.want(t, 2, flag+` is empty`, "serve", flag, "")
+	}
+
+	t.Setenv("CATGA_PEERS", `""`)
+	s.want(t, 2, `CATGA_PEERS is empty`, "serve")
 }
 
 // Three servers lose one and then another one, and are mended from a terminal.

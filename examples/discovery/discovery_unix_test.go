@@ -92,7 +92,7 @@ func TestRollingDeployFailsNoCall(t *testing.T) {
 func TestLostServerLeavesTheResolver(t *testing.T) {
 	natstest.Scenario(t)
 	url := natstest.Addrs(t, 1)[0]
-	client := startProcess(t, "client", "NATS_URL=", "LISTEN="+url, "INTERVAL=50ms")
+	client := startProcess(t, "client", "LISTEN="+url, "INTERVAL=50ms")
 	client.Await("call failed: rpc error: code = Unavailable")
 
 	survivor := startServer(t, url)

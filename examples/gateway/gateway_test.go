@@ -61,7 +61,7 @@ func TestUsersOutliveTheirGateway(t *testing.T) {
 		process.Await("listening on")
 		return process
 	}
-	start("CHAT_ADDR="+addrs[0], "NATS_URL=", "LISTEN="+addrs[3])
+	start("CHAT_ADDR="+addrs[0], "LISTEN="+addrs[3])
 	doomed := start("CHAT_ADDR="+addrs[1], "NATS_URL="+addrs[3])
 	start("CHAT_ADDR="+addrs[2], "NATS_URL="+addrs[3])
 

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -238,7 +239,11 @@ func (l *life) shrinkToThree(ctx context.Context) {
 
 func (l *life) shrinkToOne(ctx context.Context) {
 	final := l.takeFinalBackup(ctx, 0, 1, 2)
-	l.startMachines([]string{"CATGA_RESTORE_FROM=" + final, "CATGA_PEERS=", "CATGA_GROW="}, 0)
+	l.envs[0] = slices.DeleteFunc(l.envs[0], func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		return slices.Contains([]string{"CATGA_PEERS", "CATGA_GROW", "CATGA_OPERATOR_PASSWORD"}, name)
+	})
+	l.startMachines([]string{"CATGA_RESTORE_FROM=" + final}, 0)
 	l.retire(ctx, "orders-2", "orders-3")
 }
 

@@ -47,8 +47,8 @@ func newShop(t *testing.T) *shop {
 	s := &shop{t: t, httpAddrs: addrs[0], peerAddrs: addrs[1], natsAddrs: addrs[2], nodes: make([]*exec.Cmd, maxMachines)}
 	for i := range s.nodes {
 		s.envs = append(s.envs, []string{
-			fmt.Sprint("CATGA_NAME=orders-", i+1), "CATGA_DIR=" + t.TempDir(), "PASSWORD=secret", "NATS_URL=",
-			"HTTP_ADDR=" + s.httpAddrs[i], "CATGA_PEER_ADDR=" + s.peerAddrs[i], "CATGA_ADDR=" + s.natsAddrs[i],
+			fmt.Sprint("CATGA_NAME=orders-", i+1), "CATGA_DIR=" + t.TempDir(), "PASSWORD=secret",
+			"HTTP_ADDR=" + s.httpAddrs[i], "CATGA_ADDR=" + s.natsAddrs[i],
 		})
 	}
 	return s
@@ -82,6 +82,9 @@ func (s *shop) start(i int) { s.launch(i, natstest.Command(s.t.Context())) }
 // launch runs a program on a machine.
 func (s *shop) launch(i int, cmd *exec.Cmd) {
 	cmd.Env = append(cmd.Env, s.envs[i]...)
+	if slices.ContainsFunc(s.envs[i], func(v string) bool { return strings.HasPrefix(v, "CATGA_PEERS=") }) {
+		cmd.Env = append(cmd.Env, "CATGA_PEER_ADDR="+s.peerAddrs[i])
+	}
 	cmd.Stderr = s.t.Output()
 	if err := cmd.Start(); err != nil {
 		s.t.Fatal(err)

@@ -54,7 +54,7 @@ func (c loadedCopy) connect(ctx context.Context, log *slog.Logger) (*nats.Conn, 
 		return cluster.Dial(ctx, strings.Join(c.listAddrs(":4222"), ","))
 	}
 	srv, err := embedded.Start(ctx, embedded.Config{
-		Name: c.ID, Dir: c.Dir, Addr: c.IP + ":4222", Log: log,
+		Name: c.ID, Dir: c.Dir, Addr: c.IP + ":4222", AllowAnonymous: true, Log: log,
 		Cluster: embedded.Cluster{
 			Name: clusterName, Secret: clusterName, Addr: c.IP + ":6222", Peers: c.listAddrs(":6222"), ElectionTimeout: c.ElectionTimeout,
 		},

@@ -117,7 +117,7 @@ func (l *life) connect(ctx context.Context, log *slog.Logger) (*nats.Conn, func(
 		peers = append(peers, ip+":6222")
 	}
 	srv, err := embedded.Start(ctx, embedded.Config{
-		Dir: filepath.Join(l.Dir, "js"), Addr: l.IP + ":4222", Log: log, MaxMemory: 64 << 20,
+		Dir: filepath.Join(l.Dir, "js"), Addr: l.IP + ":4222", AllowAnonymous: true, Log: log, MaxMemory: 64 << 20,
 		Cluster: embedded.Cluster{Name: clusterName, Secret: clusterName, Addr: l.IP + ":6222", Peers: peers},
 	})
 	if err != nil {

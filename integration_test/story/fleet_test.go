@@ -108,7 +108,7 @@ func (f *fleet) spawn(index int) *process {
 	author := f.build
 	cmd := exec.Command(f.programs[author], string(must(json.Marshal(spec))))
 	cmd.Args[0] = "shop" // Anonymous nodes are named after their program.
-	cmd.Env = slices.Concat(os.Environ(), []string{"NATS_URL=", "CATGA_NAME=" + nodeID(index)}, env)
+	cmd.Env = slices.Concat(os.Environ(), []string{"CATGA_NAME=" + nodeID(index)}, env)
 	cmd.Stderr = io.MultiWriter(f.t.Output(), f.journal)
 
 	f.logf("%s starts", p.name)

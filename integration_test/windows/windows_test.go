@@ -37,7 +37,7 @@ func TestMain(m *testing.M) { natstest.Main(m) }
 func TestGettingStarted(t *testing.T) {
 	w, dir, addrs := setUpWine(t), t.TempDir(), natstest.Addrs(t, 3)
 	url, first, second := "nats://"+addrs[0], addrs[1], addrs[2]
-	startServer := func() func() { return w.start(t, dir, "NATS_URL=", "LISTEN="+addrs[0], "HTTP_ADDR="+first) }
+	startServer := func() func() { return w.start(t, dir, "LISTEN="+addrs[0], "HTTP_ADDR="+first) }
 
 	kill := startServer()
 	job := startJob(t, first)

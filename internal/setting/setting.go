@@ -2,6 +2,7 @@
 package setting
 
 import (
+	"cmp"
 	"errors"
 	"strings"
 	"unicode"
@@ -48,18 +49,14 @@ func CheckSecret(secret string) error {
 	return nil
 }
 
-// CheckUnspacedSecret is [CheckSecret] for a secret that cannot work if it has white space or one of the characters in
-// forbidden. unusable reports that it has.
-func CheckUnspacedSecret(secret, forbidden string) (unusable bool, err error) {
-	err = CheckSecret(secret)
-	i := strings.IndexAny(secret, " \t\r\n"+forbidden)
+// CheckUnspacedSecret returns an error if a secret has white space or one of the characters in forbidden. It accepts quotes,
+// which work if all machines have them.
+func CheckUnspacedSecret(secret, forbidden string) error {
 	switch {
-	case i < 0:
-		return false, err
-	case strings.Contains(forbidden, secret[i:i+1]):
-		return true, errors.New("contains one of " + strings.Join(strings.Split(forbidden, ""), " ") + " and cannot be used in a URL")
-	case err == nil:
-		return true, errors.New("contains a space or a tab")
+	case strings.ContainsAny(secret, " \t\r\n"):
+		return cmp.Or(CheckSecret(secret), errors.New("contains a space or a tab"))
+	case strings.ContainsAny(secret, forbidden):
+		return errors.New("contains one of " + strings.Join(strings.Split(forbidden, ""), " ") + " and cannot be used in a URL")
 	}
-	return true, err
+	return nil
 }
