@@ -167,7 +167,7 @@ func TestBypassedLimitsAreLogged(t *testing.T) {
 		w.join("c")
 		time.Sleep(time.Second) // The dispatcher notices the node.
 		for _, text := range []string{
-			"a keyed message bypasses PerLane", `via="To, `, "other=c", "has other limits than this node", "has stricter limits",
+			"a message bypasses PerLane", "other=c", "has other limits than this node", "has stricter limits",
 		} {
 			w.wantLogged(text)
 		}

@@ -10,7 +10,6 @@ type difference struct {
 
 const (
 	pinned     = "the message is addressed to its node, and waits for it"
-	unlimited  = "limits cover the messages that any node may handle"
 	keptByTime = "a broadcast or an event has no owner that could be missing, and is retained for a fixed time"
 )
 
@@ -22,11 +21,8 @@ var differences = []difference{
 	{"expiry", "All Event", "the dead letters are []", keptByTime},
 	{"expiry and pause", "To JobTo", "the dead letters are", "a mailbox expires with its node, after Config.Forget"},
 	{"expiry and pause", "All", "not handled", "a broadcast waits 24 hours for a node that is away"},
-	{"cluster limit", "To All JobTo", "ran concurrently", unlimited},
-	{"conflicting limits", "To All JobTo", "ran concurrently", unlimited},
-	{"limits and crash", "To All JobTo", "ran concurrently", unlimited},
+	{"limits and crash", "To JobTo", "not handled", pinned},
 	{"full shared limit", "To JobTo", "not handled", pinned},
-	{"rate limit", "To All JobTo", "apart", unlimited},
 	{"list and drop", "All", "the queued messages are []", "all nodes share one copy of a broadcast"},
 	{"dead letter by an operator", "All", "not queued", "all nodes share one copy of a broadcast"},
 }

@@ -4,16 +4,20 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
-	"log/slog"
-	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
 )
 
 func takeASecond(ctx context.Context, _ *run) error { return busyFor(ctx, time.Second) }
+
+// scale returns the time that a limited path needs for work that takes d. A broadcast runs once on each of the nodes.
+func (p path) scale(d time.Duration, nodes int) time.Duration {
+	if p.name == "All" {
+		return d * time.Duration(nodes)
+	}
+	return d
+}
 
 // expectPeak returns an error unless the highest number of concurrent handlers so far is want.
 func (l *lab) expectPeak(want int) error {
@@ -40,7 +44,7 @@ func checkClusterLimit(l *lab, p path) error {
 	pass(time.Second)
 	names := numbered(12)
 	l.send(p, names...)
-	return cmp.Or(l.expectHandled(p, 6*time.Second, names...), l.expectPeak(3))
+	return cmp.Or(l.expectHandled(p, p.scale(6*time.Second, 2), names...), l.expectPeak(3))
 }
 
 // While nodes disagree, the strictest ClusterLimit applies, whichever node joined last or dispatches. It ends when its
@@ -53,13 +57,13 @@ func checkConflictingLimits(l *lab, p path) error {
 	pass(3 * time.Second)
 	names := numbered(20)
 	l.send(p, names[:8]...)
-	if err := cmp.Or(l.expectHandled(p, 6*time.Second, names[:8]...), l.expectPeak(2)); err != nil {
+	if err := cmp.Or(l.expectHandled(p, p.scale(6*time.Second, 4), names[:8]...), l.expectPeak(2)); err != nil {
 		return err
 	}
 	l.must(strict.Leave(l.ctx))
 	pass(3 * time.Second)
 	l.send(p, names[8:]...)
-	return cmp.Or(l.expectHandled(p, 6*time.Second, names[8:]...), l.expectPeak(4))
+	return cmp.Or(l.expectHandled(p, p.scale(6*time.Second, 3), names[8:]...), l.expectPeak(4))
 }
 
 // ClusterLimit keeps counting the handlers of the other nodes when the node that enforces it crashes or leaves.
@@ -90,7 +94,7 @@ func checkRateLimit(l *lab, p path) error {
 	pass(time.Second)
 	names := numbered(12)
 	l.send(p, names...)
-	return cmp.Or(l.expectHandled(p, 12*interval+time.Second, names...), l.expectInterval(interval))
+	return cmp.Or(l.expectHandled(p, p.scale(12*interval, 2)+time.Second, names...), l.expectInterval(interval))
 }
 
 // expectInterval returns an error if two handlers have started clearly less than interval apart.
@@ -100,33 +104,6 @@ func (l *lab) expectInterval(interval time.Duration) error {
 		if gap := runs[i].start.Sub(runs[i-1].start); gap < interval*3/4 {
 			return fmt.Errorf("two handlers started %v apart, want %v", gap, interval)
 		}
-	}
-	return nil
-}
-
-// A limit either applies, or the node reports once that it does not.
-func checkBypassedLimit(l *lab, p path) error {
-	var warnings atomic.Int32
-	l.config.Log = slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{
-		ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-			if a.Key == slog.MessageKey && strings.Contains(a.Value.String(), "message bypasses") {
-				warnings.Add(1)
-			}
-			return a
-		},
-	}))
-	l.start(first, p, takeASecond, cluster.ClusterLimit(1))
-	names := numbered(3)
-	l.send(p, names...)
-	if err := l.expectHandled(p, 5*time.Second, names...); err != nil {
-		return err
-	}
-	want := int32(0)
-	if l.expectPeak(1) != nil {
-		want = 1
-	}
-	if got := warnings.Load(); got != want {
-		return fmt.Errorf("%d warnings about the limit, want %d", got, want)
 	}
 	return nil
 }

@@ -71,7 +71,6 @@ var behaviors = []behavior{
 	{name: "weight on a busy machine", check: checkWeightWhenBusy},
 	{name: "rate limit", check: checkRateLimit},
 	{name: "limits and crash", check: checkLimitsAfterCrash},
-	{name: "bypassed limit", check: checkBypassedLimit},
 	{name: "list and drop", check: checkListAndDrop},
 	{name: "skip", check: checkSkip, only: pathsNamed("Event")},
 	{name: "skip after a crash", check: checkSkipAfterCrash, only: pathsNamed("Event")},

@@ -175,10 +175,12 @@ func (k *checker) checkPoolFairness() {
 
 func (k *checker) checkLaneLimits() {
 	for i, r := range k.runs {
-		if !hasLanes(r) || r.Key != "" {
+		if !hasLanes(r) || r.Key+r.To != "" {
 			continue
 		}
-		sharesLane := func(other *run) bool { return other.handler == r.handler && other.Lane == r.Lane && other.Key == "" }
+		sharesLane := func(other *run) bool {
+			return other.handler == r.handler && other.Lane == r.Lane && other.Key+other.To == ""
+		}
 		if k.finds(k.countRivals(i, sharesLane) >= k.Limit) {
 			k.fail("%s starts at %v beyond the Concurrency of lane %q", r.messageID, r.begin, r.Lane)
 		}

@@ -140,6 +140,11 @@ var limitBugs = []bug{
 		new: "if $on && source == handler.Keyed { return Permit{}, true }",
 	},
 	{
+		name: "mail-ignores-limits", feature: "limits", features: "only,send,to,limited-to,work",
+		under: "routing", function: "Limiter.Acquire",
+		new: "if $on && source == handler.Mail { return Permit{}, true }",
+	},
+	{
 		name: "laxest-limit-wins", feature: "limits", features: "only,send,any,work,nodes,lax",
 		under: "internal/policy/flow", function: "KindLimit.Stricter",
 		new: "if $on && l.Concurrency > 0 && other.Concurrency > 0 { l.Concurrency = max(l.Concurrency, other.Concurrency); return l }",

@@ -3,11 +3,27 @@ package handler
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/inspect/waiting"
 )
+
+// failureWarningInterval keeps a backlog of failing messages from flooding a log that shows only warnings.
+const failureWarningInterval = time.Minute
+
+// LogFailure logs an attempt that has failed and will be retried. It is a warning once per failureWarningInterval, and
+// otherwise has the level Info.
+func (r *Runner) LogFailure(attrs ...any) {
+	attrs = append([]any{"kind", r.Name}, attrs...)
+	now, last := time.Now().UnixNano(), r.warnedAt.Load()
+	if now-last >= int64(failureWarningInterval) && r.warnedAt.CompareAndSwap(last, now) {
+		r.Log.Warn("a handler failed", attrs...)
+		return
+	}
+	r.Log.Info("a handler failed", attrs...)
+}
 
 // localRetries tracks the failed messages that are on this node, where neither LATER nor a dispatcher shows them.
 type localRetries struct {

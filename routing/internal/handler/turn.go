@@ -19,7 +19,7 @@ type Turn struct {
 	hasPassed bool
 }
 
-// JoinWaitLine appends a message to the wait line of a source. The caller must call Enter or Pass on the result.
+// JoinWaitLine appends a message to the wait line of a source. The caller must call Pass on the result.
 func (r *Runner) JoinWaitLine(s Source) *Turn {
 	l := &r.waitLines[s]
 	l.mu.Lock()
@@ -35,7 +35,6 @@ func (r *Runner) JoinWaitLine(s Source) *Turn {
 
 // AcquireSlot waits until all earlier messages have passed and then acquires a slot with [Runner.AcquireSlot].
 func (t *Turn) AcquireSlot(ctx context.Context, r *Runner, s Source) error {
-	defer t.Pass()
 	select {
 	case <-t.previous:
 		return r.AcquireSlot(ctx, s)
@@ -44,7 +43,7 @@ func (t *Turn) AcquireSlot(ctx context.Context, r *Runner, s Source) error {
 	}
 }
 
-// Pass gives up the turn without acquiring a slot. It does nothing after Enter or an earlier Pass.
+// Pass lets the next message take its turn. Further calls do nothing.
 func (t *Turn) Pass() {
 	if t.hasPassed {
 		return

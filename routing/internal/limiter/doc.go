@@ -1,12 +1,14 @@
 // Package limiter applies the RateLimit and ClusterLimit of a kind across its delivery paths.
 //
 // A work queue limits itself through its consumer, and lanes through their dispatcher. Keyed messages have eight
-// dispatchers, which know nothing of those two or of each other, so a kind that has them needs one place that counts all:
+// dispatchers, and each node pulls its own mail and broadcasts. These paths know nothing of each other, so a kind that uses
+// them needs one place that counts all:
 //
-//  1. Each node has a gate per limited kind, which every handler of a work-queue message or a keyed message passes. At
-//     first the gate only counts, so a kind without keyed messages causes no traffic.
-//  2. The first keyed message makes its gate shared, and so do a redelivery under a ClusterLimit and a node that lacks
-//     the RateLimit of the others. Nodes with a shared gate compete for a lock, whose holder is the arbiter of the kind.
+//  1. Each node has a gate per limited kind, which the handler of every durable message passes. At first the gate only
+//     counts, so a kind that uses only its work queue causes no traffic.
+//  2. The first message from another path makes its gate shared, and so do a redelivery under a ClusterLimit and a node
+//     that lacks the RateLimit of the others. Nodes with a shared gate compete for a lock, whose holder is the arbiter of
+//     the kind.
 //  3. A new arbiter asks every node what it is running, which makes all gates shared and fences off the predecessor. From
 //     then on, a handler needs a permit, and the arbiter grants those to the nodes in turn.
 //  4. Gates and the arbiter exchange counters that only grow, so messages may be lost, repeated or reordered.

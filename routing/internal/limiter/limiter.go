@@ -102,18 +102,23 @@ func (p Permit) Release(used bool) {
 	}
 }
 
+// Covers reports whether the handlers of a kind need permits.
+func (l *Limiter) Covers(r *handler.Runner) bool {
+	if l == nil || r.Subscription {
+		return false
+	}
+	return !l.View().Limit(r.Name).IsZero() || !r.Limit().IsZero()
+}
+
 // Acquire waits until the limits of a kind allow another handler for a message from a source. It returns false if ctx is
 // canceled or the node is leaving first, or if the node already holds as many keyed messages as it has slots for.
 func (l *Limiter) Acquire(ctx context.Context, r *handler.Runner, source handler.Source) (Permit, bool) {
-	if l == nil || r.Subscription || source == handler.Mail {
-		return Permit{}, true
-	}
-	declared := l.View().Limit(r.Name)
-	if declared.IsZero() && r.Limit().IsZero() {
+	if !l.Covers(r) {
 		return Permit{}, true
 	}
 	p := Permit{gate: l.gates[r.Name], keyed: source == handler.Keyed}
-	if p.keyed || declared.Rate > 0 && r.Lanes == nil { // No other limit covers this message.
+	lacksRate := l.View().Limit(r.Name).Rate > 0 && r.Lanes == nil
+	if source != handler.Work || lacksRate { // No other limit covers this message.
 		l.share(p.gate)
 	}
 	if !p.keyed {

@@ -36,6 +36,7 @@
 // The rest of the package:
 //
 //   - How is a handler started, and what happens when it returns? handle.go. For other engines: sink.go.
+//   - How does a message get its slot, and its permit under a cluster-wide limit? admit.go.
 //   - Where is a retry scheduled? scheduleRetry in retry.go. Whether to retry, and with what backoff, is decided by
 //     [handler.Runner.NextStep].
 //   - How does a message become a dead letter, and what if its hook fails? deadletter.go.

@@ -61,28 +61,6 @@ func (m *message) waitContext() context.Context {
 	return m.wait.ctx
 }
 
-// acquireSlot acquires a handler slot for m. It returns false if the message is dropped or the node starts to leave first.
-// For a work-queue message, it also fails if the kind has been paused, or if its shared limit has filled up.
-func (m *message) acquireSlot(r *handler.Runner, source handler.Source) (ok bool) {
-	switch {
-	case source != handler.Work:
-		ok = m.turn.AcquireSlot(m.wait.ctx, r, source) == nil
-	case r.Pool == nil || m.isRetriedHere:
-		ok = r.AcquirePulledSlot(m.waitContext())
-	case r.Paused():
-	case m.hasSlot:
-		m.hasSlot = false
-		ok = true
-	default:
-		ok = r.AcquireSlotSoon(m.waitContext(), source, true)
-	}
-	if ok && !m.wait.claim() {
-		r.ReleaseSlot(source)
-		return false
-	}
-	return ok
-}
-
 // Held returns the messages of a work queue or of the mailbox that are on this node, by stream sequence, after it has
 // dropped those that the request names.
 func (q *Queue) Held(ctx context.Context, request queued.HeldRequest) (map[uint64]queued.Held, error) {

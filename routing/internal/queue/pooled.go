@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/routing/internal/handler"
-	"github.com/catga/catga-go/routing/internal/limiter"
 )
 
 // A kind with a shared limit cannot keep a pull request open, because another kind may take the last slot before a
@@ -121,22 +120,4 @@ func (m *message) releaseSlot() {
 		m.hasSlot = false
 		m.consumer.runner.ReleaseSlot(handler.Work)
 	}
-}
-
-// acquirePermit waits until the cluster-wide limits let m start. If the kind has keyed messages, that can take long, so m
-// keeps its slot only for as long as it takes to ask for a permit that is free.
-func (q *Queue) acquirePermit(m *message, r *handler.Runner, source handler.Source) (limiter.Permit, bool) {
-	if m.hasSlot {
-		released := make(chan struct{})
-		timer := time.AfterFunc(m.permitGrace, func() {
-			m.releaseSlot()
-			close(released)
-		})
-		defer func() {
-			if !timer.Stop() {
-				<-released
-			}
-		}()
-	}
-	return q.Limiter.Acquire(m.waitContext(), r, source)
 }

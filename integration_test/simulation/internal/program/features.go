@@ -15,6 +15,7 @@ const (
 	useAny          = "any"
 	useKeys         = "key"
 	useLimitedKeys  = "limited-key" // keys on the kinds that have limits
+	useLimitedMail  = "limited-to"  // mail and broadcasts of the kinds that have limits
 	useLanes        = "lane"
 	useMailbox      = "to"
 	useDelays       = "after"
@@ -58,6 +59,7 @@ func listChances() map[string]int {
 		string(SkipUndo):        15,
 		string(Undo):            30,
 		useMailbox:              17,
+		useLimitedMail:          55,
 		useStorm:                25,
 		useDeadline:             25,
 		useHours:                8,

@@ -19,6 +19,9 @@ func (g *generator) chooseTarget(id, plain, limit, lanes string) Spec {
 		s.Kind = pick(g, lanes, lanes, lanes, limit)
 		s.Lane = pick(g, "a", "a", "b")
 	case useMailbox:
+		if g.on[useLimitedMail] {
+			s.Kind = pick(g, plain, limit, lanes)
+		}
 		s.To = g.chooseMailbox(s.Kind)
 	}
 	if g.on[useDelays] && g.oneIn(3) {
@@ -41,6 +44,9 @@ func (g *generator) chooseMessage(id string) Spec {
 	s := g.chooseTarget(id, MsgPlain, MsgLimit, MsgLanes)
 	if g.on[useBroadcasts] && g.oneIn(4) {
 		s = Spec{ID: id, Kind: MsgPlain, To: Everyone, After: s.After}
+		if g.on[useLimitedMail] {
+			s.Kind = pick(g, MsgPlain, MsgLimit, MsgLanes)
+		}
 	}
 	s.Script = g.chooseScript()
 	return s
