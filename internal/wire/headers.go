@@ -38,6 +38,8 @@ const (
 	HeaderLastError  = "Catga-Last-Error" // The error of the last of them; see LastError.
 	HeaderDeliveries = "Catga-Deliveries" // The number of earlier deliveries that had no outcome.
 	HeaderJobAgain   = "Job-Again"        // Marks the message of a job that may already have one.
+	HeaderJobRefused = "Job-Refused"      // Why the start of a committed job was refused, which makes its message a dead letter.
+	HeaderJobValue   = "Job-Value"        // Marks a pushed value that its job has skipped, and names its queue as a quoted Go string.
 )
 
 // Headers that a dead letter has in addition to those of its message.
