@@ -48,13 +48,11 @@ func TestPermissionsOfTheDocument(t *testing.T) {
 func TestRestrictedUserReadsTopicWhileAServerIsDown(t *testing.T) {
 	natstest.Slow(t)
 	t.Parallel()
-	released, err := os.ReadFile("testdata/permissions-d23e532a.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
+	restricted := grants(t, cluster.Config{Cluster: "shop", Node: "orders-1"})
+	restricted.Publish = slices.DeleteFunc(restricted.Publish, func(s string) bool { return strings.HasSuffix(s, "MSG.DELETE.catga_shop_TOPICS") })
 	servers := natstest.StartCluster(t, 3, natstest.ConfigText(fmt.Sprintf(`no_auth_user: operator
 		authorization { users: [{user: operator}, {user: orders-1, password: pw, %s}, {user: orders-2, password: pw, %s}] }`,
-		released, grants(t, cluster.Config{Cluster: "shop", Node: "orders-2"})))).Servers
+		restricted, grants(t, cluster.Config{Cluster: "shop", Node: "orders-2"})))).Servers
 	join := func(id string, wantsWarning bool) *cluster.Node {
 		log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 		if err != nil {

@@ -66,10 +66,12 @@ func finishReview(t *testing.T, n *cluster.Node, id string) {
 func TestPermissionsAndProvisioningForWaits(t *testing.T) {
 	t.Parallel()
 	current := grants(t, cluster.Config{Cluster: "shop", Node: "orders-1", NoProvision: true})
-	released := current
-	released.Publish = slices.DeleteFunc(slices.Clone(current.Publish), func(s string) bool { return strings.Contains(s, "WAITS") })
+	restricted := current
+	restricted.Publish = slices.DeleteFunc(slices.Clone(current.Publish), func(s string) bool {
+		return strings.Contains(s, "WAITS") && !strings.Contains(s, "DIRECT.GET") // Join requires that one.
+	})
 	srv := natstest.Start(t, natstest.ConfigText(fmt.Sprintf("authorization { users: [\n{user: operator, password: pw}\n"+
-		"{user: released, password: pw, %s}\n{user: current, password: pw, %s}\n] }", released, current)))
+		"{user: restricted, password: pw, %s}\n{user: current, password: pw, %s}\n] }", restricted, current)))
 	dial := func(user string) *nats.Conn {
 		return natstest.Dial(t, srv.URL(), nats.UserInfo(user, "pw"), nats.CustomInboxPrefix("_INBOX_orders-1"))
 	}
@@ -79,10 +81,10 @@ func TestPermissionsAndProvisioningForWaits(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	n := joinReviewer(t, dial("released"), true)
+	n := joinReviewer(t, dial("restricted"), true)
 	startReview(t, n, "no wait", review{-1}, "slept")
 	if strings.Contains(srv.Log(), "WAITS") {
-		t.Errorf("the permissions of a release cause a violation although no job waits:\n%s", srv.Log())
+		t.Errorf("the missing permissions cause a violation although no job waits:\n%s", srv.Log())
 	}
 	startReview(t, n, "denied", review{}, "$JS.API.STREAM.INFO.catga_shop_WAITS")
 	if err := n.Leave(bounded(t)); err != nil {

@@ -55,7 +55,7 @@ func listCases() []limitCase {
 		{server: "max_subscriptions: 20", fails: []string{"max_subscriptions"}},
 		{server: "max_connections: 1"},
 		{name: "v2 acks", server: ackV2, user: permissionsWithout("none")},
-		{name: "v2 acks, older permissions", server: ackV2, user: permissionsWithout("$JS.ACK.*.")},
+		{name: "v2 acks, older permissions", server: ackV2, user: permissionsWithout("$JS.ACK.*."), fails: []string{"$JS.ACK.*.*."}},
 
 		{jetStream: "max_file_store: 400MB", ratio: 3},
 		{jetStream: "max_file_store: 512MB", ratio: 3},

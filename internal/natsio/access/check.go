@@ -9,8 +9,8 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// The lists in this file are deliberately not derived from wire.Layout. They are what the first release needed, and must
-// not grow when a stream or an operation is added.
+// These checks require only what the permissions of the previous release grant, because operators do not change their NATS
+// users before a rolling update.
 
 // Member checks that the connection's user may take part in membership. An observer has an empty id and needs fewer
 // permissions. The error wraps [natsio.ErrDenied] and lists every missing subject. If the server does not reveal the
@@ -48,9 +48,10 @@ func Messages(ctx context.Context, nc *nats.Conn, cluster, node string, handles 
 	}
 	publish := slices.Concat(
 		consumerSubjects(c.Stream(wire.Work), wire.Purge),
-		consumerSubjects(c.Stream(wire.Mail), wire.Purge),
-		consumerSubjects(c.Stream(wire.Later), wire.Purge|wire.Get),
-		consumerSubjects(c.Stream(wire.Fanout), wire.Purge|wire.ListConsumers),
+		consumerSubjects(c.Stream(wire.Mail), wire.Purge|wire.Get),
+		consumerSubjects(c.Stream(wire.Later), wire.Purge|wire.Get|wire.DirectGet),
+		consumerSubjects(c.Stream(wire.Fanout), wire.Purge|wire.Get|wire.ListConsumers),
+		[]string{"$JS.API.DIRECT.GET." + c.Stream(wire.Waits), DeleteMessage(c.Stream(wire.Jobs))},
 		apiSubjects(c.Stream(wire.Keys), wire.Get|wire.DirectGet|wire.Purge|wire.Delete),
 	)
 	for _, f := range []wire.Family{
@@ -69,7 +70,7 @@ func Messages(ctx context.Context, nc *nats.Conn, cluster, node string, handles 
 func consumerSubjects(stream string, access wire.Access) []string {
 	return append(apiSubjects(stream, access),
 		"$JS.API.CONSUMER.CREATE."+stream+".>", "$JS.API.CONSUMER.INFO."+stream+".*", "$JS.API.CONSUMER.DELETE."+stream+".*",
-		"$JS.API.CONSUMER.MSG.NEXT."+stream+".*", "$JS.ACK."+stream+".>")
+		"$JS.API.CONSUMER.MSG.NEXT."+stream+".*", "$JS.ACK."+stream+".>", ackV2Pattern(stream, "*"))
 }
 
 // Lanes is like [Member], but checks what a node needs in addition if it handles a kind with lanes.

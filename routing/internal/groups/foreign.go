@@ -150,8 +150,7 @@ type foreignSource struct {
 	deliveries chan *nats.Msg
 	request    pullRequest
 
-	maxAckPending int  // of the consumer; negative if it has no limit
-	needsAckV1    bool // see access.NeedsAckV1
+	maxAckPending int // of the consumer; negative if it has no limit
 
 	// These fields belong to the read in flight.
 	requested int    // how many deliveries the current request may still bring
@@ -191,7 +190,7 @@ func (d *dispatcher) openForeign(s Subscription, p *groupstate.Position) error {
 	p.Consumer = &c
 	f := &foreignSource{
 		Subscription: s, js: js, log: d.Store.Log, deliveries: make(chan *nats.Msg, 2*pageSize), acks: map[uint64]string{},
-		maxAckPending: c.MaxAckPending, needsAckV1: access.NeedsAckV1(ctx, nc, s.Stream, s.Group),
+		maxAckPending: c.MaxAckPending,
 		request: pullRequest{
 			Batch:    min(pageSize, cmp.Or(c.MaxRequestBatch, pageSize)),
 			MaxBytes: min(maxBytes, cmp.Or(c.MaxRequestMaxBytes, maxBytes)),
@@ -243,9 +242,6 @@ func (f *foreignSource) readPage(ctx context.Context) (p page, err error) {
 			return p, errDeliveryGap
 		}
 		f.delivered, f.pending, f.requested = f.delivered+1, meta.NumPending, max(f.requested-1, 0)
-		if f.needsAckV1 {
-			m.Reply = access.ToAckV1(m.Reply)
-		}
 		p.replies, p.more = append(p.replies, m.Reply), meta.NumPending > 0
 		p.events = append(p.events, read.Message{
 			Subject: m.Subject, Seq: meta.Sequence.Stream, Time: meta.Timestamp, Header: m.Header, Data: m.Data,

@@ -10,7 +10,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
@@ -64,10 +63,6 @@ func (s *Store) storeReceipt(ctx context.Context, subject string, row wire.Row, 
 		wire.HeaderRow:      {row.String()},
 		jetstream.MsgRollup: {jetstream.MsgRollupSubject},
 	}}
-	if !access.Allows(ctx, s.NC, receipt.Subject) {
-		s.warnOfUnguardedReplacement(s.names.ReceiptSubject("*", "*"))
-		return expected, nil
-	}
 
 	var ack *jetstream.PubAck
 	err := natsio.Retry(ctx, s.NC, func(ctx context.Context) (err error) {

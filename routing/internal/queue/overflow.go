@@ -36,8 +36,6 @@ type overflow struct {
 	bySeq  map[uint64]*overflowMessage
 	active int // the in-flight messages that count toward a quota
 	bytes  int
-	// mayShed says that the NATS user may read a message again.
-	mayShed bool
 
 	overtakers []uint64 // the mail that was acknowledged while other mail waited here
 	isDeleting bool     // whether the result of takeOvertakers is being deleted
@@ -98,7 +96,7 @@ func (m *overflowMessage) postpone(tick int) ackVerdict {
 }
 
 func (o *overflow) add(m *overflowMessage) {
-	if o.mayShed && o.bytes+m.size > maxOverflowBytes {
+	if o.bytes+m.size > maxOverflowBytes {
 		m.entry = nil
 		m.size = 0
 	}

@@ -7,7 +7,6 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/inspect/queued"
-	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
@@ -24,9 +23,6 @@ func (p *puller) acceptDelivery(m *nats.Msg) {
 	l := p.measureLoad()
 	p.noteDelivered(e.Seq)
 	p.announce(p.pace.noteDelivery(e, l))
-	if p.q.needsAckV1.Load() {
-		m.Reply = access.ToAckV1(m.Reply)
-	}
 	if h := p.inFlight.bySeq[e.Seq]; h != nil {
 		p.acceptRedelivery(h, e, m.Reply)
 		return

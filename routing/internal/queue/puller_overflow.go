@@ -20,7 +20,7 @@ func (c *consumer) newOverflow() overflow {
 	if c.quotas == 0 {
 		return overflow{}
 	}
-	o := overflow{lines: map[string]*kindLine{}, bySeq: map[uint64]*overflowMessage{}, mayShed: c.q.mayReread.Load()}
+	o := overflow{lines: map[string]*kindLine{}, bySeq: map[uint64]*overflowMessage{}}
 	for kind, r := range c.q.Kinds {
 		o.lines[kind] = &kindLine{runner: r}
 	}
