@@ -229,8 +229,11 @@ func TestMemberWithoutThisLibraryHoldsUpNobody(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	record := fmt.Sprintf(`{"v": 1, "id": "plain", "token": "T0K3N", "state": "alive", "grace_ms": 500, "forget_s": 60, "started_ms": %d, "kinds": ["plain"]}`,
-		time.Now().UnixMilli())
+	if _, err := js.Publish(bounded(t), "$KV.catga-beats_"+w.cluster+".beat.plain", []byte(`{"token": "T0K3N"}`)); err != nil {
+		t.Fatal(err)
+	}
+	record := fmt.Sprintf(`{"v": 1, "level": 3, "id": "plain", "token": "T0K3N", "state": "alive", "grace_ms": 12000, "refute_ms": 500,
+		"forget_s": 60, "started_ms": %d, "kinds": ["plain"]}`, time.Now().UnixMilli())
 	if _, err := js.Publish(bounded(t), "$KV.catga_"+w.cluster+".node.plain", []byte(record)); err != nil {
 		t.Fatal(err)
 	}
