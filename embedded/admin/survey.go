@@ -20,7 +20,7 @@ type survey struct {
 	voters int // including those that are offline
 	online []string
 	kept   map[string]server.JSInfo
-	// managed counts the servers that fit replicas and take a census. A plain nats-server and earlier releases do neither.
+	// managed counts the servers that fit replicas and take a census. A plain nats-server does neither.
 	managed int
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-// A server of an earlier release accepts every question, so it cannot say that no voter is missing.
-func TestClusterOfAnEarlierReleaseMayHaveAVacancy(t *testing.T) {
+// A plain nats-server accepts every question, so it cannot say that no voter is missing.
+func TestClusterOfPlainServersMayHaveAVacancy(t *testing.T) {
 	natstest.Scenario(t)
 	old, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

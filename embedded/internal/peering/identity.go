@@ -20,7 +20,7 @@ import (
 // metadata chooses it once every voter has reported that it has none, and the others adopt it.
 
 const (
-	// A server without an identity asks for it with exponential backoff, because an earlier release never responds.
+	// A server without an identity asks for it with exponential backoff, because a plain nats-server never responds.
 	minIdentityDelay = 20 * time.Millisecond
 	maxIdentityDelay = 5 * time.Second
 	// identityTimeout bounds one request, which a server that has just connected misses.

@@ -27,7 +27,7 @@ func planRestore(peers survey) (verdict, error) {
 	members := peers.withRole(roleMember)
 	receivers := peers.withRole(roleReceiver)
 	if silent := receivers.where(func(p peerState) bool { return p.inventory == nil }); len(silent) > 0 {
-		return waitFor("waiting for %s to list its backups: it is restarting, or runs an earlier release", silent), nil
+		return waitFor("waiting for %s to list its backups: it is probably restarting", silent), nil
 	}
 	restoring := receivers.where(func(p peerState) bool { return p.inventory.IsRestoring })
 	if peers.haveData() && len(restoring) == 0 {

@@ -7,7 +7,7 @@ import (
 
 // This file decides which routes are admitted, and explains why others are not. It has no clock and does no I/O.
 
-// legacyDelay is how long a server must dial without a greeting before it counts as one of an earlier release. That rarely
+// legacyDelay is how long a server must dial without a greeting before it counts as a plain nats-server. That rarely
 // delays it, because its peers dial it too.
 const legacyDelay = 3 * time.Second
 

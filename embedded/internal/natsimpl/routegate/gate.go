@@ -1,8 +1,8 @@
 // Package routegate keeps two clusters with the same name and secret apart.
 //
 // nats-server lets a program judge the routes that it accepts, but their handshake has no field for an identity that
-// earlier releases would tolerate. Whenever a server dials a route, it therefore sends a greeting to the same address: a
-// second handshake, with its identity in a field that those releases ignore. The other server holds the route until the
+// a plain nats-server would tolerate. Whenever a server dials a route, it therefore sends a greeting to the same address: a
+// second handshake, with its identity in a field that nats-server ignores. The other server holds the route until the
 // greeting has arrived.
 //
 // The greeting is a CONNECT with the route's credentials and the name "greeting". Its field sig holds a JSON object with
@@ -148,7 +148,7 @@ func (g *Gate) reportRefusal(c server.ClientAuthentication, reason string) {
 }
 
 func (g *Gate) admitRoute(process string, addr net.Addr) bool {
-	// A slow greeting must not turn its own route into that of an earlier release, so the wait does not count.
+	// A slow greeting must not turn its own route into that of a plain nats-server, so the wait does not count.
 	dialed := time.Now()
 	g.updatePeer(process, func(p *peer) {
 		if p.firstDialed.IsZero() {
