@@ -40,8 +40,6 @@ type natsSettings struct {
 	JSPrefix  string `json:"jetstream_api_prefix"`
 
 	context string // name of the context that was used, if any
-	// verbatimToken is CATGA_TOKEN as its server uses it, if Token is that value without its quotes.
-	verbatimToken string
 }
 
 // natsField links a field of natsSettings to the flag and the environment variable that the nats command has for it.
@@ -258,11 +256,9 @@ func (s *natsSettings) useServiceVariables() {
 		}
 		s.URL = "nats://" + net.JoinHostPort(host, port)
 	}
-	if cmp.Or(s.User, s.Token, s.Creds, s.NKey, s.JWT) == "" {
-		token := os.Getenv("CATGA_TOKEN")
-		s.Token = setting.Clean(token)
-		if s.Token != "" && s.Token != token {
-			s.verbatimToken = token
-		}
+
+	hasLogin := cmp.Or(s.User, s.Token, s.Creds, s.NKey, s.JWT) != ""
+	if token := os.Getenv("CATGA_TOKEN"); !hasLogin && !isBlank(token) {
+		s.Token = strings.TrimSpace(token) // A server refuses white space, but keeps quotes.
 	}
 }

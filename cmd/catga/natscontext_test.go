@@ -184,20 +184,14 @@ func TestLogins(t *testing.T) {
 		url       string
 		env, args []string
 	}{
-		"--creds":    {trusted, nil, []string{"--creds", writeFile(t, dir, "a.creds", "\ufeff"+creds)}},
-		"NATS_CREDS": {trusted, []string{"NATS_CREDS", writeFile(t, dir, "b.creds", encodeUTF16(binary.LittleEndian, creds)) + "\r"}, nil},
+		"--creds":    {trusted, nil, []string{"--creds", writeFile(t, dir, "a.creds", creds)}},
+		"NATS_CREDS": {trusted, []string{"NATS_CREDS", writeFile(t, dir, "b.creds", creds) + "\r"}, nil},
 		"NATS_JWT":   {trusted, []string{"NATS_JWT", userJWT, "NATS_SEED", string(seed)}, nil},
 		"NATS_NKEY": {
 			startServer(t, &natsserver.Options{Nkeys: []*natsserver.NkeyUser{{Nkey: userKey}}}),
-			[]string{"NATS_NKEY", writeFile(t, dir, "user.nk", "\ufeff"+string(seed)+"\r\n")},
+			[]string{"NATS_NKEY", writeFile(t, dir, "user.nk", string(seed)+"\r\n")},
 			nil,
 		},
-		"spaces in a seed file": {
-			startServer(t, &natsserver.Options{Nkeys: []*natsserver.NkeyUser{{Nkey: userKey}}}),
-			[]string{"NATS_NKEY", writeFile(t, dir, "spaces.nk", " "+string(seed)+" \t\n")},
-			nil,
-		},
-		"spaces in credentials": {trusted, nil, []string{"--creds", writeFile(t, dir, "c.creds", strings.ReplaceAll(creds, "\r", " "))}},
 		"spaces in a context": {
 			trusted, nil,
 			[]string{"--context", writeFile(t, dir, "spaces.json", fmt.Sprintf(`{"user_jwt":"%s ","user_seed":"%s "}`, userJWT, seed))},
@@ -210,7 +204,7 @@ func TestLogins(t *testing.T) {
 		"NATS_TOKEN": {startServer(t, &natsserver.Options{Authorization: "t0ken"}), []string{"NATS_TOKEN", "t0ken"}, nil},
 		"NATS_CA": {
 			startServer(t, &natsserver.Options{TLSConfig: tlsConfig}),
-			[]string{"NATS_CA", writeFile(t, dir, "ca.pem", "\ufeff"+string(ca))},
+			[]string{"NATS_CA", writeFile(t, dir, "ca.pem", string(ca))},
 			nil,
 		},
 	} {
@@ -227,12 +221,12 @@ func TestLogins(t *testing.T) {
 	(&shop{url: trusted}).want(t, 3, `read the credentials file: .*missing.creds`, "status", "--creds", "missing.creds")
 }
 
-// With Docker's --env-file, a server has the quotes in its token. With a shell or Compose, it does not.
+// With Docker's --env-file, the server and the command both have the quotes in their token.
 func TestQuotedServiceToken(t *testing.T) {
 	natstest.Scenario(t)
 	t.Setenv("CATGA_TOKEN", `"t0ken"`)
 	t.Setenv("NATS_URL", "")
-	for token, want := range map[string]error{`t0ken`: nil, `"t0ken"`: nil, `other`: nats.ErrAuthorization} {
+	for token, want := range map[string]error{`"t0ken"`: nil, `t0ken`: nats.ErrAuthorization} {
 		url := startServer(t, &natsserver.Options{Authorization: token})
 		t.Setenv("CATGA_ADDR", strings.TrimPrefix(url, "nats://"))
 		var to target

@@ -1,10 +1,8 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/url"
@@ -13,12 +11,10 @@ import (
 	"strings"
 
 	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nkeys"
 	"golang.org/x/net/proxy"
 )
 
-// apply is a nats.Option that configures authentication, TLS and the proxy. It reads the files itself, because
-// nats.go rejects those that were saved with a byte order mark or as UTF-16.
+// apply is a nats.Option that configures authentication, TLS and the proxy.
 func (s natsSettings) apply(o *nats.Options) error {
 	if s.InboxPrefix != "" {
 		if err := nats.CustomInboxPrefix(s.InboxPrefix)(o); err != nil {
@@ -36,21 +32,15 @@ func (s natsSettings) applyLogin(o *nats.Options) error {
 			o.User, o.Password = s.User, s.Password
 		}
 	case s.Creds != "":
-		creds, _, err := readKeyFile(s.Creds)
-		if err != nil {
+		if err := nats.UserCredentials(expandPath(s.Creds))(o); err != nil {
 			return fmt.Errorf("read the credentials file: %w", err)
 		}
-		return nats.UserCredentialBytes(creds)(o)
 	case s.NKey != "":
-		_, pair, err := readKeyFile(s.NKey)
+		login, err := nats.NkeyOptionFromSeed(expandPath(s.NKey))
 		if err != nil {
 			return fmt.Errorf("read the NKey file: %w", err)
 		}
-		public, err := pair.PublicKey()
-		if err != nil {
-			return err
-		}
-		return nats.Nkey(public, pair.Sign)(o)
+		return login(o)
 	case s.JWT != "" && s.Seed != "":
 		return nats.UserJWTAndSeed(s.JWT, s.Seed)(o)
 	case s.JWT != "": // a bearer token needs no signature
@@ -60,42 +50,14 @@ func (s natsSettings) applyLogin(o *nats.Options) error {
 	return nil
 }
 
-// readKeyFile returns the text of a credentials or seed file, and the user's key pair in it.
-func readKeyFile(path string) ([]byte, nkeys.KeyPair, error) {
-	text, err := readTextFile(expandPath(path))
-	if err != nil {
-		return nil, nil, err
-	}
-	text = trimLines(text)
-	pair, err := nkeys.ParseDecoratedUserNKey(text)
-	if err != nil {
-		return nil, nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return text, pair, nil
-}
-
-// trimLines removes the white space around each line, which package nkeys would take for a part of the key.
-func trimLines(text []byte) (trimmed []byte) {
-	for line := range bytes.Lines(text) {
-		trimmed = append(trimmed, bytes.TrimSpace(line)...)
-		trimmed = append(trimmed, '\n')
-	}
-	return trimmed
-}
-
 func (s natsSettings) applyTLS(o *nats.Options) error {
 	if s.Cert == "" && s.Key == "" && s.CA == "" && !s.TLSFirst {
 		return nil
 	}
 	o.Secure, o.TLSHandshakeFirst, o.TLSConfig = true, s.TLSFirst, &tls.Config{MinVersion: tls.VersionTLS12}
 	if s.CA != "" {
-		pem, err := readTextFile(expandPath(s.CA))
-		if err != nil {
+		if err := nats.RootCAs(expandPath(s.CA))(o); err != nil {
 			return fmt.Errorf("read the CA file: %w", err)
-		}
-		o.TLSConfig.RootCAs = x509.NewCertPool()
-		if !o.TLSConfig.RootCAs.AppendCertsFromPEM(pem) {
-			return fmt.Errorf("the CA file %s contains no PEM certificate", s.CA)
 		}
 	}
 	if s.Cert == "" && s.Key == "" {
@@ -104,14 +66,7 @@ func (s natsSettings) applyTLS(o *nats.Options) error {
 	if s.Cert == "" || s.Key == "" {
 		return errors.New("a client certificate needs both --tlscert (NATS_CERT) and --tlskey (NATS_KEY)")
 	}
-	cert, certErr := readTextFile(expandPath(s.Cert))
-	key, keyErr := readTextFile(expandPath(s.Key))
-	pair, pairErr := tls.X509KeyPair(cert, key)
-	if err := cmp.Or(certErr, keyErr, pairErr); err != nil {
-		return fmt.Errorf("read the client certificate: %w", err)
-	}
-	o.TLSConfig.Certificates = []tls.Certificate{pair}
-	return nil
+	return nats.ClientCert(expandPath(s.Cert), expandPath(s.Key))(o)
 }
 
 func (s natsSettings) applyProxy(o *nats.Options) error {

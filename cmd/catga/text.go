@@ -2,14 +2,15 @@ package main
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // readTextFile reads a file and converts it with decodeText.
@@ -27,17 +28,11 @@ func readTextFile(path string) ([]byte, error) {
 // decodeText converts text to UTF-8 without a byte order mark. It accepts UTF-8, and UTF-16 with a byte order mark,
 // which is what Windows PowerShell writes. Other encodings cannot be identified reliably, so they are an error.
 func decodeText(data []byte) ([]byte, error) {
-	var err error
-	switch {
-	case bytes.HasPrefix(data, []byte{0xff, 0xfe}):
-		data, err = decodeUTF16(data, binary.LittleEndian)
-	case bytes.HasPrefix(data, []byte{0xfe, 0xff}):
-		data, err = decodeUTF16(data, binary.BigEndian)
-	}
+	data, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
 	if err != nil {
 		return nil, err
 	}
-	data = bytes.TrimPrefix(data, []byte("\ufeff"))
+
 	if bytes.IndexByte(data, 0) >= 0 {
 		return nil, errors.New("the encoding is not UTF-8: found NUL bytes, as in UTF-16 or UTF-32; save the text as UTF-8")
 	}
@@ -48,27 +43,6 @@ func decodeText(data []byte) ([]byte, error) {
 		}
 	}
 	return data, nil
-}
-
-func decodeUTF16(data []byte, order binary.ByteOrder) ([]byte, error) {
-	errInvalid := errors.New("the UTF-16 encoding is damaged; save the text as UTF-8")
-	if len(data)%2 != 0 {
-		return nil, errInvalid
-	}
-	var text []byte
-	for ; len(data) > 0; data = data[2:] {
-		r := rune(order.Uint16(data))
-		if utf16.IsSurrogate(r) {
-			if data = data[2:]; len(data) == 0 {
-				return nil, errInvalid
-			}
-			if r = utf16.DecodeRune(r, rune(order.Uint16(data))); r == utf8.RuneError {
-				return nil, errInvalid
-			}
-		}
-		text = utf8.AppendRune(text, r)
-	}
-	return text, nil
 }
 
 // describePosition returns the line and column of a byte offset, both counted from 1.
