@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/natstest"
 )
 
 func TestOutputKeepsBytesAndLargeNumbers(t *testing.T) {
@@ -92,12 +91,8 @@ func TestIgnoredInputIsReported(t *testing.T) {
 	}
 }
 
-func TestServeWarnsAboutEmptySecrets(t *testing.T) {
-	t.Setenv("CATGA_ENCRYPTION_KEY", "")
-	out, _ := natstest.Command(t.Context(), "serve", "--token=", "--max-store", "lots").CombinedOutput()
-	if !matches(`(?s)TOKEN is empty.*ENCRYPTION_KEY is empty.*--max-store is "lots"`, string(out)) || matches("SECRET", string(out)) {
-		t.Errorf("want warnings about the token and the encryption key only: %s", out)
-	}
+func TestServeNamesTheFlagOfAnInvalidValue(t *testing.T) {
+	new(shop).want(t, 2, `--max-store is "lots"`, "serve", "--max-store", "lots")
 }
 
 func TestVersion(t *testing.T) {

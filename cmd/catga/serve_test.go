@@ -108,7 +108,8 @@ func TestServeRefusesToExposeOrSplitItsData(t *testing.T) {
 	}
 
 	t.Setenv("CATGA_PEERS", `""`)
-	s.want(t, 2, `CATGA_PEERS is empty`, "serve")
+	t.Setenv("CATGA_ENCRYPTION_KEY", "")
+	s.want(t, 2, `CATGA_PEERS is empty.*CATGA_ENCRYPTION_KEY is empty`, "serve")
 }
 
 // Three servers lose one and then another one, and are mended from a terminal.
