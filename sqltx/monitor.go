@@ -63,6 +63,7 @@ func (m *monitor) run(ctx context.Context) {
 		if isObserver := db.node.Self().State == ""; isObserver && isQuiet { // Only members report their readings.
 			continue
 		}
+		db.claims.refreshIfDue(ctx)
 		oldest, err := m.readBacklog(ctx)
 		db.lastFailure.Record(err, time.Now())
 		if isQuiet || !m.hasSent.Load() {

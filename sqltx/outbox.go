@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/risk"
 )
 
 const (
@@ -38,6 +37,8 @@ const (
 //
 // Send writes to the outbox in the pool's default schema, even if tx has switched to another one. The node logs a
 // warning if committed messages do not leave the outbox.
+//
+// Send fails if tx belongs to a database with another name, or if another cluster relays the outbox, as described for [New].
 //
 // For a transaction of pgx or GORM, use [DB.SendTx].
 //
@@ -81,6 +82,10 @@ func (db *DB) SendTx(ctx context.Context, tx any, to cluster.Target, m cluster.M
 // insertMessages writes messages to the outbox and announces them to the relay.
 func (db *DB) insertMessages(ctx context.Context, tx transaction, packed ...cluster.Packed) (err error) {
 	table, known := db.locateOutboxForSend(ctx, tx)
+	if err := db.claims.checkSend(ctx); err != nil {
+		return err
+	}
+
 	for rest := packed; len(rest) > 0; {
 		n := countForInsert(rest)
 		if known {
@@ -140,19 +145,15 @@ func (db *DB) insertUnqualified(ctx context.Context, tx transaction, rows []clus
 	return err
 }
 
-// insertChecked inserts messages into the given table. If tx turns out to belong to a different database, it uses the
-// outbox there and warns, because only the relay of another DB can send the messages.
+// insertChecked inserts messages into the given table, unless tx belongs to a different database.
 func (db *DB) insertChecked(ctx context.Context, tx transaction, table outboxTable, rows []cluster.Packed) error {
 	statement, args := db.dialect.buildInsert(rows, &table.database)
 	inserted, err := tx.exec(ctx, table.qualify(statement), args...)
 	if err != nil || inserted > 0 || dialects[db.dialect].currentDatabase == "" {
 		return err
 	}
-	db.foreignTxWarning.Do(func() {
-		db.log.Warn("Send was given a transaction of another database; the message is sent only if another sqltx.DB "+
-			"relays the catga_outbox there", "expected", table.database, risk.Attr())
-	})
-	return db.insertUnqualified(ctx, tx, rows)
+	return fmt.Errorf("the transaction belongs to another database than %q, so its messages would not be relayed: "+
+		"call sqltx.New for each database, and use the DB of the transaction's database", table.database)
 }
 
 // outboxTable is the location of an outbox. The zero value is whichever outbox the session sees.
@@ -194,7 +195,7 @@ func (db *DB) locateOutboxForSend(ctx context.Context, tx transaction) (table ou
 	if cached := db.outbox.Load(); cached != nil {
 		return *cached, true
 	}
-	if pool := db.sql.Stats(); pool.MaxOpenConnections == 0 || pool.InUse < pool.MaxOpenConnections {
+	if db.hasSpareConnection() {
 		table, err := db.locateOutbox(ctx)
 		// A query that the server rejects is not repeated in tx, because on PostgreSQL that would abort tx.
 		if !errors.Is(err, sql.ErrNoRows) && !errors.Is(err, context.DeadlineExceeded) {
@@ -205,4 +206,10 @@ func (db *DB) locateOutboxForSend(ctx context.Context, tx transaction) (table ou
 		return outboxTable{}, false
 	}
 	return table, false
+}
+
+// hasSpareConnection reports whether a caller that holds a transaction can run a query beside it.
+func (db *DB) hasSpareConnection() bool {
+	pool := db.sql.Stats()
+	return pool.MaxOpenConnections == 0 || pool.InUse < pool.MaxOpenConnections
 }

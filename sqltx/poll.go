@@ -52,23 +52,13 @@ func (s *pollSchedule) recordAnnouncement(body []byte, now time.Time) {
 	}
 }
 
-// recordPoll takes the checksums of the rows that a poll has found, and reports whether any was not announced.
-func (s *pollSchedule) recordPoll(found map[uint32]bool, now time.Time) (unannounced bool) {
-	matches := 0
+// recordPoll takes the checksums of the rows that a poll has found.
+func (s *pollSchedule) recordPoll(found map[uint32]bool, now time.Time) {
 	s.expected = slices.DeleteFunc(s.expected, func(a announcement) bool {
-		if found[a.checksum] {
-			matches++
-		}
 		return found[a.checksum] || now.Sub(a.at) > announcementTTL
 	})
 	s.lastPoll = now
 	s.allowed = laterOf(s.allowed, now.Add(-pollBurst*busyPollInterval)).Add(busyPollInterval)
-	return matches < len(found)
-}
-
-// hasOverdue reports whether an announced row has taken unusually long to appear.
-func (s *pollSchedule) hasOverdue() bool {
-	return len(s.expected) > 0 && s.lastPoll.Sub(s.expected[0].at) > busyPeriod
 }
 
 // nextPoll returns when to read the outbox again.

@@ -115,21 +115,15 @@ func testJobsInTestKit[Tx any](t *testing.T, d sqltx.Dialect, pool *sql.DB, tran
 	expectState(t, n, "order 2", jobs.Canceled)
 }
 
-// A test ends long before the periodic check of its relay, so Settle looks for a rival.
-func TestHistoryNamesARival(t *testing.T) {
+func TestParallelTestOnTheSameTablesIsRefused(t *testing.T) {
 	natstest.Scenario(t)
-	db, clusters := newSQLite(t), []*clustertest.Cluster{clustertest.New(t), clustertest.New(t)}
-	const claims = "SELECT coalesce(max(hex(id)), '') FROM catga_inbox"
-	var previous, current string
-	for _, c := range clusters {
-		joinTestKit(t, c, sqltx.SQLite, db.DB)
-		natstest.Eventually(t, "the relay has begun", func() bool {
-			return db.QueryRowContext(t.Context(), claims).Scan(&current) == nil && current != previous
-		})
-		previous = current
-	}
-	clusters[0].Settle()
-	if history := clusters[0].History(); !strings.Contains(history, rivalWarning) {
-		t.Error(history)
+	db := newSQLite(t)
+	joinTestKit(t, clustertest.New(t), sqltx.SQLite, db.DB)
+	db.awaitClaim(t)
+
+	_, second := joinTestKit(t, clustertest.New(t), sqltx.SQLite, db.DB)
+	err := db.transact(t.Context(), func(tx *sql.Tx) error { return second.StartJobs(t.Context(), tx, listOrders(1, nil)) })
+	if err == nil || !strings.Contains(err.Error(), rivalError) {
+		t.Errorf("StartJobs() = %v, want an error with %q", err, rivalError)
 	}
 }

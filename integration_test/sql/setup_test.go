@@ -144,36 +144,29 @@ func TestStrandedMessagesAreReported(t *testing.T) {
 	const notLeaving = "committed messages are not leaving catga_outbox"
 	// Each case returns the pool of the sender's DB, and the pool and first statement of its transaction.
 	for name, c := range map[string]struct {
-		dbName, want string
-		setUp        func(t *testing.T, relayed *database) (pool, txPool *database, statement string)
+		dbName string
+		setUp  func(t *testing.T, relayed *database) (pool, txPool *database, statement string)
 	}{
-		"one name for two databases": {"main", notLeaving, func(t *testing.T, _ *database) (*database, *database, string) {
+		"one name for two databases": {"main", func(t *testing.T, _ *database) (*database, *database, string) {
 			other := newPostgresDatabase(t)
 			other.exec(t, sqltx.Postgres.Schema())
 			return other, other, "SELECT 1"
 		}},
-		"misspelled name without SELECT": {"mian", notLeaving, func(t *testing.T, _ *database) (*database, *database, string) {
+		"misspelled name without SELECT": {"mian", func(t *testing.T, _ *database) (*database, *database, string) {
 			other := newPostgresDatabase(t)
 			other.exec(t, sqltx.Postgres.Schema())
 			other = restricted(t, other, "INSERT ON catga_outbox")
 			return other, other, "SELECT 1"
 		}},
-		"tenant schema and no spare connection": {"main", notLeaving, func(t *testing.T, db *database) (*database, *database, string) {
+		"tenant schema and no spare connection": {"main", func(t *testing.T, db *database) (*database, *database, string) {
 			db.exec(t, "CREATE SCHEMA acme", "CREATE TABLE acme.catga_outbox (LIKE catga_outbox INCLUDING ALL)")
 			pool := opened(t, db.source)
 			pool.SetMaxOpenConns(1)
 			return pool, pool, "SET LOCAL search_path = acme"
 		}},
-		"transaction of another database": {"main", "transaction of another database", func(t *testing.T, db *database) (*database, *database, string) {
-			other := newPostgresDatabase(t)
-			other.exec(t, sqltx.Postgres.Schema())
-			return db, other, "SELECT 1"
-		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if c.want == notLeaving {
-				natstest.Slow(t) // The sender waits nine seconds for progress.
-			}
+			natstest.Slow(t) // The sender waits nine seconds for progress.
 			t.Parallel()
 			s := newShop(t, newPostgresDatabase(t), natstest.Start(t).URL())
 			member := s.join(t, "member", handlePlaced(nil))
@@ -190,7 +183,7 @@ func TestStrandedMessagesAreReported(t *testing.T) {
 				t.Fatal(err)
 			}
 			sendAfter(t, txPool, statement, db, 1)
-			log.Await(t, c.want)
+			log.Await(t, notLeaving)
 		})
 	}
 }
