@@ -163,7 +163,11 @@ func (h *handler) serveDeadLetter(r *http.Request) (any, error) {
 // redactLetter removes what the viewer may not see, and formats the body.
 func redactLetter(l *Letter, bodies bool) {
 	if !bodies {
-		l.Reason, l.Body, l.Stack, l.Header, l.Key, l.Lane = "", "", "", nil, "", ""
+		// Fields are copied one by one, so that a new field of Letter is hidden by default.
+		*l = Letter{
+			Seq: l.Seq, Kind: l.Kind, From: l.From, Node: l.Node, Attempts: l.Attempts, Sent: l.Sent, Died: l.Died,
+			ContentType: l.ContentType, Size: l.Size,
+		}
 		return
 	}
 	body, truncated := formatBody(l.Body)

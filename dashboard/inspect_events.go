@@ -22,7 +22,7 @@ const (
 type eventLog struct {
 	last          []Event
 	numbers       map[string]int // by Event.key
-	leaders       []cluster.Holder
+	acquisitions  []Event        // of the current leaders and lock holders
 	leadersReadAt time.Time
 }
 
@@ -31,7 +31,7 @@ func (e *eventLog) collectEvents(
 ) []Event {
 	if now.Sub(e.leadersReadAt) > leaderRefreshInterval {
 		if all, err := node.Holders(ctx); err == nil { // an observer may lack the permission
-			e.leaders = selectNotableHolders(all, o)
+			e.acquisitions = describeAcquisitions(all, o)
 		}
 		e.leadersReadAt = now
 	}
@@ -58,9 +58,9 @@ func (e *eventLog) collectEvents(
 			all = append(all, Event{At: n.Ended, What: "left", Node: m.ID, Text: "left"})
 		}
 	}
-	for _, h := range e.leaders {
-		if _, shown := nodes[h.Node]; shown {
-			all = append(all, Event{At: h.Since.UTC(), What: "leader", Node: h.Node, Text: "acquired " + h.Name})
+	for _, acquired := range e.acquisitions {
+		if _, shown := nodes[acquired.Node]; shown {
+			all = append(all, acquired)
 		}
 	}
 	all = keepNewest(all)
@@ -130,9 +130,9 @@ func (e *eventLog) assignNumbers(all []Event) []Event {
 	return all
 }
 
-// selectNotableHolders returns the application's leaders, and its lock holders unless they are so many that they would
-// displace the events of the nodes.
-func selectNotableHolders(all []cluster.Holder, o cluster.Overview) []cluster.Holder {
+// describeAcquisitions returns an event for each of the application's leaders, and for its lock holders unless they are so
+// many that they would displace the events of the nodes.
+func describeAcquisitions(all []cluster.Holder, o cluster.Overview) (events []Event) {
 	const maxLocks = 20
 	all = slices.DeleteFunc(all, func(h cluster.Holder) bool { return strings.HasPrefix(h.Name, wire.InternalLockPrefix) })
 	isElection := map[string]bool{}
@@ -141,8 +141,20 @@ func selectNotableHolders(all []cluster.Holder, o cluster.Overview) []cluster.Ho
 			isElection[name] = true
 		}
 	}
-	if len(all) <= len(isElection)+maxLocks {
-		return all
+
+	showsLocks := len(all) <= len(isElection)+maxLocks
+	for _, h := range all {
+		e := Event{At: h.Since.UTC(), What: "leader", Node: h.Node}
+		switch {
+		case isElection[h.Name]:
+			e.Text = "acquired " + h.Name
+		case showsLocks:
+			e.Text = "acquired a lock"
+			e.lock = h.Name
+		default:
+			continue
+		}
+		events = append(events, e)
 	}
-	return slices.DeleteFunc(all, func(h cluster.Holder) bool { return !isElection[h.Name] })
+	return events
 }

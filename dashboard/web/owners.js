@@ -1,7 +1,7 @@
 // The Owners page: spreads, leaders, lock holders and the dispatchers of the key partitions.
 import { html } from "./render.js";
 import { detail } from "./store.js";
-import { age, bar, command, empty, highest, icon, link, num, pending, plural, up } from "./parts.js";
+import { age, bar, command, empty, hiddenName, highest, icon, link, num, pending, plural, up } from "./parts.js";
 
 const view = { key: "", found: null, lock: "", tasks: new Map() };
 const maxLocks = 100, maxNodes = 30;
@@ -57,14 +57,14 @@ function describeHolder({ value, error }) {
 // Elections come first, because a directory can have thousands of locks.
 function leaders(doc, all) {
   const isElection = l => l.candidates?.length > 0;
-  const list = all.filter(l => l.name.includes(view.lock.trim())).sort((a, b) => isElection(b) - isElection(a));
+  const list = all.filter(l => (l.name ?? "").includes(view.lock.trim())).sort((a, b) => isElection(b) - isElection(a));
   return html`<section><header class="bar"><h2>Leaders and locks</h2>
       ${(all.length > maxLocks || view.lock !== "") && html`<label class="filter">${icon("search")}<input type="search" placeholder="Find a lock"
         aria-label="Find a lock" value=${view.lock} autocomplete="off" spellcheck="false" oninput=${e => { view.lock = e.target.value; }}/></label>`}</header>
   <table class="leaders"><thead><tr><th class="name">Name</th><th>Holder</th><th class="n since">For</th><th class="next">Standby nodes</th></tr></thead>
-  <tbody>${list.slice(0, maxLocks).map(l => {
+  <tbody>${list.slice(0, maxLocks).map((l, i) => {
     const next = (l.candidates ?? []).filter(c => c !== l.node && doc.nodes[c] && up(doc.nodes[c]));
-    return html`<tr key=${`${l.fence} ${l.name}`}><td class="name" title=${l.name}>${l.name}</td><td>${link("node", l.node)}</td><td class="n since">${age(l.since)}</td>
+    return html`<tr key=${`${l.fence} ${l.name ?? i}`}><td class="name" title=${l.name}>${l.name ?? hiddenName()}</td><td>${link("node", l.node)}</td><td class="n since">${age(l.since)}</td>
       <td class="next dim">${isElection(l) ? next.join(", ") || html`<b class="late">none</b>` : "(lock)"}</td></tr>`;
   })}</tbody></table>
   ${list.length > maxLocks && html`<p class="note">and ${plural(list.length - maxLocks, "more lock")}</p>`}</section>`;

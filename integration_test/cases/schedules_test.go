@@ -225,6 +225,11 @@ func TestManySchedulesAreReadInBatches(t *testing.T) {
 			s, err := dashboard.Inspect(admin).State(ctx)
 			check(t, err)
 			s.Complete(0)
+			if shown := fmt.Sprint(s.Findings); strings.Contains(shown, "tenant:") {
+				t.Errorf("the findings for any viewer name a schedule: %s", shown)
+			}
+
+			s.RevealCustomerData()
 			counts := map[string]int{}
 			for _, f := range s.Findings {
 				counts[f.Code]++

@@ -9,11 +9,11 @@ import (
 
 // Description is the JSON form of a schedule.
 type Description struct {
-	Name string    `json:"name"`
+	Name string    `json:"name,omitempty"` // customer data, like the key or lane in To
 	Spec string    `json:"spec"`
 	Zone string    `json:"zone"`
 	Kind string    `json:"kind"`
-	To   string    `json:"to,omitempty"` // the target as in Go code, whose key or lane is customer data
+	To   string    `json:"to,omitempty"` // the target as in Go code
 	Last time.Time `json:"last,omitzero"`
 	Next time.Time `json:"next,omitzero"`
 	// Finished is dashboard.Schedule.Finished.
