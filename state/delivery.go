@@ -9,8 +9,6 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
-// This file has no clock and does no I/O.
-
 // The stored value cannot reveal a second change with the same By, because a redelivery skips both calls. The node therefore
 // remembers which values each running handler has changed.
 
