@@ -16,7 +16,9 @@ import (
 const grantsFile = "internal/rules/testdata/dashboard-grants.txt"
 
 // harmlessGrants are later additions to a released action, and why they reveal no customer data and change nothing.
-var harmlessGrants = map[string]string{}
+var harmlessGrants = map[string]string{
+	"Bodies: handler.serveOwners": "it hides names that Read used to show",
+}
 
 // TestReleasedActionsGrantNothingNew fails if a new route, or a new check within a route, relies on an action that a release
 // already had. An unchanged Authorize function would allow it.

@@ -50,8 +50,6 @@ type Database struct {
 	// ReadOutbox returns the packed messages that a transaction sees. Unless the transaction is known to be one of this
 	// database, it reads the outbox in the transaction's current schema.
 	ReadOutbox func(ctx context.Context, tx any, isOwn bool) ([][]byte, error)
-	// ReportRival logs a warning if the node is the relay, and another cluster has relayed the same outbox.
-	ReportRival func(context.Context)
 	// Name is the same on all nodes that use the database.
 	Name string
 }
