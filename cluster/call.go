@@ -47,7 +47,7 @@ func (n *Node) decodeReply(op string, reply Raw, into any) error {
 func (n *Node) CallRaw(ctx context.Context, to One, r Raw, opts ...CallOption) (Raw, error) {
 	var o routing.CallOptions
 	if len(opts) > 0 {
-		o = n.buildCallOptions(opts)
+		o = buildCallOptions(opts)
 	}
 	ctx, endSend := n.beginSend(ctx, "call", r.Name)
 	answer, err := n.router.Call(ctx, to, r, o)
@@ -56,15 +56,12 @@ func (n *Node) CallRaw(ctx context.Context, to One, r Raw, opts ...CallOption) (
 	return answer, err
 }
 
-func (n *Node) buildCallOptions(opts []CallOption) routing.CallOptions {
-	var o callOptions
+func buildCallOptions(opts []CallOption) routing.CallOptions {
+	var o routing.CallOptions
 	for _, opt := range opts {
 		if opt != nil {
 			opt.applyToCall(&o)
 		}
 	}
-	if o.pick != nil {
-		o.Pick = n.adaptPickFunc(o.pick)
-	}
-	return o.CallOptions
+	return o
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/catga/catga-go/internal/link/presencelink"
-	"github.com/catga/catga-go/internal/policy/offer"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/kvregistry"
 )
@@ -36,7 +35,7 @@ func (in nodeInternals) AddDirectory(name string, d presencelink.Directory) erro
 	all := directories{name: d} // A reader of the metrics may have the previous map.
 	maps.Copy(all, n.directories)
 	n.directories = all
-	n.updateOffer(func(o *offer.Offer) { o.Directories = slices.Sorted(maps.Keys(all)) })
+	n.updateOffer(func(o *kvregistry.Offer) { o.Directories = slices.Sorted(maps.Keys(all)) })
 	return nil
 }
 
@@ -92,7 +91,7 @@ func groupByDirectory(v kvregistry.View) map[string][]presencelink.Member {
 	owners := map[string][]presencelink.Member{}
 	for _, m := range v.Members {
 		owner := presencelink.Member{ID: m.ID, Incarnation: m.Incarnation, IsUnready: m.Unready || m.State != Online}
-		for _, name := range offer.Of(m).Directories {
+		for _, name := range m.Directories {
 			owners[name] = append(owners[name], owner)
 		}
 	}

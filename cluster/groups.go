@@ -72,7 +72,7 @@ func convertSubscriptions(subscriptions []overview.Subscription) (all []Subscrip
 // stream can be rewound only if it retains acknowledged messages. The error wraps [ErrNoSubscription] if the group or a
 // subscription does not exist.
 func (n *Node) RewindGroup(ctx context.Context, group string, to time.Time, subscriptions ...string) error {
-	return prefixError(n.routerInternals().RewindGroup(ctx, group, to, subscriptions...))
+	return prefixError(n.router.RewindGroup(ctx, group, to, subscriptions...))
 }
 
 // SkipGroup makes a consumer group drop its unhandled events that were stored before to, including those that are
@@ -83,5 +83,5 @@ func (n *Node) RewindGroup(ctx context.Context, group string, to time.Time, subs
 // nodes of the group to confirm that. If the error wraps [ErrUnconfirmed], the skip is stored, but the nodes that the
 // error names can still start such events.
 func (n *Node) SkipGroup(ctx context.Context, group string, to time.Time, subscriptions ...string) error {
-	return prefixError(n.routerInternals().SkipGroup(ctx, group, to, subscriptions...))
+	return prefixError(n.router.SkipGroup(ctx, group, to, subscriptions...))
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/policy/offer"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/kvregistry"
 )
@@ -206,7 +205,7 @@ func TestPauseOnWaitsForASuspectedNodeThatReconnects(t *testing.T) {
 		worker.link.Cut()
 		f.must(f.keeper.Wait(f.Context(), func(v cluster.View) bool {
 			m, _ := v.Member("worker")
-			return offer.Of(m).IsSuspected
+			return m.IsSuspected
 		}))
 		worker.link.Heal()
 

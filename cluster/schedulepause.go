@@ -14,11 +14,11 @@ import "context"
 // The error wraps [ErrNoSchedule] if no schedule has that name, or [ErrSchedule] for an @at schedule. A paused schedule cannot
 // be changed into one either.
 func (n *Node) PauseSchedule(ctx context.Context, name string) error {
-	return prefixError(n.routerInternals().PauseSchedule(ctx, name))
+	return prefixError(n.router.PauseSchedule(ctx, name))
 }
 
 // ResumeSchedule undoes [Node.PauseSchedule]. An @every interval restarts. It returns nil if the schedule is not paused, and
 // the error wraps [ErrNoSchedule] if no schedule has that name.
 func (n *Node) ResumeSchedule(ctx context.Context, name string) error {
-	return prefixError(n.routerInternals().ResumeSchedule(ctx, name))
+	return prefixError(n.router.ResumeSchedule(ctx, name))
 }

@@ -21,9 +21,8 @@ const (
 // restart is a member that is leaving, or that has left or joined within restartGrace.
 type restart struct {
 	cluster.Member
-	at       time.Time
-	age      time.Duration
-	isRemote bool // No server runs on the machine of the node.
+	at  time.Time
+	age time.Duration
 }
 
 func hasLeft(m cluster.Member) bool {
@@ -33,7 +32,7 @@ func hasLeft(m cluster.Member) bool {
 func listRestarts(s *State) (all []restart) {
 	formed := s.evidence.stream(wire.Members).Created.Add(formingTime)
 	for _, m := range s.evidence.allMembers() {
-		r := restart{Member: m, isRemote: s.evidence.remote[m.ID]}
+		r := restart{Member: m}
 		switch {
 		case m.State == cluster.Leaving:
 			r.at = s.Time
@@ -81,7 +80,7 @@ func isHandlerGone(r restart, f Finding) bool {
 // mayIncludeServer reports whether a server can have restarted with the node. A server with the node's name always can,
 // because containers on one machine have different addresses.
 func (r restart) mayIncludeServer(name string) bool {
-	return !r.isRemote || r.ID == name
+	return !r.IsRemote || r.ID == name
 }
 
 // isServerStopping goes by names and times, like isSameMachine.

@@ -2,46 +2,62 @@ package kvregistry
 
 import (
 	"context"
+	"time"
 
-	"github.com/catga/catga-go/internal/link/registrylink"
 	"github.com/catga/catga-go/kvregistry/internal/schema"
 )
 
-// This file tells package routing which nodes are absent, so that it can delete their consumers.
+// Record says whether a node is absent, and since when, so that package routing can delete its consumers. Unlike a
+// [View], it does not lag, and can be read before Join. The zero value describes a node that the cluster has forgotten.
+type Record struct {
+	// IsPresent means that a process with the ID may be a member. ReadRecord also sets it for a process that is joining.
+	IsPresent bool
+	// Token identifies the incarnation that is a member, or is empty if the record names none.
+	Token string
+	// IsInDoubt means that the process does not respond, so it may be declared dead soon.
+	IsInDoubt   bool
+	IsAnonymous bool
+	// HasExited means that the latest incarnation was declared dead with proof of its exit.
+	HasExited bool
+	// Ended is when the latest incarnation left or was declared dead, rounded down to milliseconds.
+	Ended time.Time
+}
 
-func (r internals) ListRecords(ctx context.Context) (map[string]registrylink.Record, error) {
+// ListRecords returns the recent records by node ID.
+func (r *Registry) ListRecords(ctx context.Context) (map[string]Record, error) {
 	changes, err := r.store.Read(ctx, 1)
 	if err != nil {
 		return nil, err
 	}
 
-	records := make(map[string]registrylink.Record, len(changes))
+	records := make(map[string]Record, len(changes))
 	for _, c := range changes {
 		records[c.ID] = describeRecord(c, schema.Heartbeat{})
 	}
 	return records, nil
 }
 
-func (r internals) ReadRecord(ctx context.Context, node string) (registrylink.Record, error) {
+// ReadRecord returns the current record of a node. It reflects every write that was acknowledged before the call.
+func (r *Registry) ReadRecord(ctx context.Context, node string) (Record, error) {
 	c, h, err := r.store.GetCurrent(ctx, node)
 	return describeRecord(c, h), err
 }
 
-func describeRecord(c schema.Change, h schema.Heartbeat) registrylink.Record {
+func describeRecord(c schema.Change, h schema.Heartbeat) Record {
 	m, ok := c.Member()
 	isUnreadable := !ok && len(c.Data) > 0
 	// A new incarnation writes its first heartbeat before its record.
 	isJoining := h.Token != "" && h.Token != m.Token
-	standing := m.DescribeStanding()
-	if isUnreadable || isJoining || m.IsRegistered() || standing.IsInDoubt() {
-		record := registrylink.Record{IsPresent: true, IsInDoubt: standing.IsInDoubt()}
+	member := newMember(&m.Record, c.Revision)
+	if isUnreadable || isJoining || m.IsRegistered() || member.IsInDoubt() {
+		record := Record{IsPresent: true, IsInDoubt: member.IsInDoubt()}
 		if m.IsRegistered() {
 			record.Token = m.Token
 		}
 		return record
 	}
 
-	return registrylink.Record{
-		IsAnonymous: m.Anonymous, HasExited: standing.HasExited, Ended: timeFromMillis(max(m.Seen, m.Marked)),
+	return Record{
+		IsAnonymous: m.Anonymous, HasExited: member.HasExited, Ended: timeFromMillis(max(m.Seen, m.Marked)),
 	}
 }

@@ -138,7 +138,7 @@ func TestForgottenNodeStaysForgottenAfterACrash(t *testing.T) {
 		if m, isListed := s.join(Config{Node: "c"}).View().Member("gone"); isListed {
 			s.t.Errorf("a new node lists the forgotten one as %+v, want it absent", m)
 		}
-		if record, err := (internals{a.Registry}).ReadRecord(s.t.Context(), "gone"); err != nil || record.IsPresent {
+		if record, err := a.ReadRecord(s.t.Context(), "gone"); err != nil || record.IsPresent {
 			s.t.Errorf("ReadRecord() = %+v, %v, want an absent node", record, err)
 		}
 		s.join(Config{Node: "gone"})

@@ -100,3 +100,32 @@ func (r *Registry) requestReconcile() {
 	default:
 	}
 }
+
+// Recheck is [Registry.Check] for the monitor of package cluster. It writes only if the latest heartbeat has failed.
+func (r *Registry) Recheck(ctx context.Context) error {
+	return r.check(ctx, !r.prober.hasHeartbeat.Load())
+}
+
+// CountFailovers returns a number that grows when the node finds that it was reported as unresponsive or dead. It tells
+// package cluster whether other nodes have taken over during a shutdown.
+func (r *Registry) CountFailovers() int { return r.keeper.CountFailovers() }
+
+// Symptoms are the problems that only a node itself can notice. Package cluster sends them in the node's JSON report.
+type Symptoms struct {
+	// Starved is for how much of the last 30 s the process has not run, or 0 unless that has happened repeatedly.
+	Starved time.Duration `json:",omitempty"`
+	// Unreachable lists the monitored members that are alive and do not answer this node's probes, sorted by ID.
+	Unreachable []string `json:",omitempty"`
+	// NoExitProof is why NATS could not prove an exit of the process, or empty if it could.
+	NoExitProof string `json:",omitempty"`
+}
+
+// Symptoms returns the lasting problems that the registry has noticed.
+func (r *Registry) Symptoms() Symptoms {
+	unreachable, _ := r.unreachable.Load().([]string)
+	s := Symptoms{Starved: time.Duration(r.lag.chronic.Load()), Unreachable: unreachable}
+	if why := r.noExitProof.Load(); why != nil {
+		s.NoExitProof = *why
+	}
+	return s
+}

@@ -91,6 +91,16 @@ func (v View) Member(id string) (Member, bool) {
 	return findMember(v.Offline, id)
 }
 
+// Handlers returns the [Online] members that handle kind, sorted by ID.
+func (v View) Handlers(kind string) (all []Member) {
+	for _, m := range v.Members {
+		if m.State == Online && m.Handles(kind) {
+			all = append(all, m)
+		}
+	}
+	return all
+}
+
 func findMember(members []Member, id string) (Member, bool) {
 	i, ok := searchMembers(members, id)
 	if !ok {

@@ -1,14 +1,11 @@
 package routing
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
 
-	"github.com/catga/catga-go/internal/link/routerlink"
-	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/shutdown"
 	"github.com/catga/catga-go/routing/internal/dispatch"
@@ -18,43 +15,17 @@ import (
 var errNoCheckpoint = fmt.Errorf("NATS responds, but a dispatcher has not stored its checkpoint: "+
 	"run `catga status` to look for an unresponsive node or a full stream (%w)", context.DeadlineExceeded)
 
-// Drain shuts the Router down gracefully. No new handlers start, running handlers finish and may still send, and
-// unstarted messages go to other nodes. The other nodes must already know that this one is leaving.
-//
-// Drain waits until NATS has confirmed the finished messages, and returns an error if NATS is silent for 12 s.
-func (r *Router) Drain(ctx context.Context) error {
-	d, err := internals{r}.BeginDrain()
-	if err != nil {
-		return err
-	}
-
-	d.StopIntake(ctx)
-	allowance := shutdown.NewAllowance(d.Progress)
-	err = cmp.Or(
-		opError("wait for running handlers", allowance.RunStep(ctx, shutdown.ForHandlers, d.AwaitHandlers)),
-		opError("confirm finished messages", allowance.RunStep(ctx, shutdown.ForConfirmations, d.AwaitConfirmations)),
-	)
-	if ctx.Err() == nil {
-		err = errors.Join(err, opError("send the last replies", allowance.RunStep(ctx, shutdown.ForReply, d.FlushReplies)))
-	}
-
-	if err != nil {
-		err = natsio.AddContextError(ctx, err)
-		_ = r.components.Load().queue.Close() // It would keep waiting for NATS, and its error says nothing new.
-	}
-	return err
-}
-
-// drain is one graceful shutdown. [routerlink.Drain] documents its methods.
-type drain struct {
-	*Router
+// Drain is one graceful shutdown of a Router. Its steps are StopIntake, AwaitHandlers, AwaitConfirmations and FlushReplies,
+// in that order. They wait for as long as their context allows.
+type Drain struct {
+	router       *Router
 	all          *components
 	dispatchers  sync.WaitGroup // counts the goroutines that stop them
 	lostOutcomes int            // of the jobs that finished before the shutdown
 }
 
 // BeginDrain starts to track the messages that finish. The Router keeps taking new ones.
-func (r internals) BeginDrain() (routerlink.Drain, error) {
+func (r *Router) BeginDrain() (*Drain, error) {
 	all, err := r.openComponents()
 	if err != nil {
 		return nil, err
@@ -63,7 +34,7 @@ func (r internals) BeginDrain() (routerlink.Drain, error) {
 	all.queue.TrackAcks()
 	all.keys.TrackResults()
 	all.groups.TrackResults()
-	return &drain{Router: r.Router, all: all, lostOutcomes: r.countLostOutcomes()}, nil
+	return &Drain{router: r, all: all, lostOutcomes: r.countLostOutcomes()}, nil
 }
 
 func (r *Router) countLostOutcomes() (lost int) {
@@ -73,12 +44,13 @@ func (r *Router) countLostOutcomes() (lost int) {
 	return lost
 }
 
-func (d *drain) Progress() shutdown.Progress {
+// Progress returns what is unfinished. It may be called at any time.
+func (d *Drain) Progress() shutdown.Progress {
 	p := shutdown.Progress{
 		Acks:        d.all.queue.CountUnconfirmed(),
 		Checkpoints: d.all.keys.CountUnconfirmed() + d.all.groups.CountUnconfirmed(),
 	}
-	for _, runner := range d.currentRunners() {
+	for _, runner := range d.router.currentRunners() {
 		handlers, outcomes := runner.CountActive()
 		p.Handlers += handlers
 		p.Outcomes += outcomes
@@ -86,9 +58,11 @@ func (d *drain) Progress() shutdown.Progress {
 	return p
 }
 
-func (d *drain) HasLateAck() bool { return d.all.queue.HasLateAck() }
+// HasLateAck reports whether the confirmation of an ack in a work queue has taken long enough for a failover.
+func (d *Drain) HasLateAck() bool { return d.all.queue.HasLateAck() }
 
-func (d *drain) StopIntake(ctx context.Context) {
+// StopIntake stops taking durable messages, without blocking. The running handlers are canceled with ctx.
+func (d *Drain) StopIntake(ctx context.Context) {
 	d.all.leaving.Store(true)
 	d.all.limiter.Stop()
 	d.all.server.RefuseAssignments()
@@ -101,7 +75,8 @@ func (d *drain) StopIntake(ctx context.Context) {
 	}
 }
 
-func (d *drain) AwaitHandlers(ctx context.Context) error {
+// AwaitHandlers stops taking calls, and waits until all handlers have returned.
+func (d *Drain) AwaitHandlers(ctx context.Context) error {
 	defer d.dispatchers.Wait()
 
 	if err := d.all.server.Drain(ctx); err != nil {
@@ -110,7 +85,8 @@ func (d *drain) AwaitHandlers(ctx context.Context) error {
 	return d.all.queue.AwaitHandlers(ctx)
 }
 
-func (d *drain) AwaitConfirmations(ctx context.Context) error {
+// AwaitConfirmations waits until NATS has stored the acks and checkpoints of the finished messages.
+func (d *Drain) AwaitConfirmations(ctx context.Context) error {
 	err := flight.All(
 		func() error { return d.all.queue.AwaitLeave(ctx) },
 		func() error { return d.all.keys.FlushCheckpoints(ctx) },
@@ -123,10 +99,11 @@ func (d *drain) AwaitConfirmations(ctx context.Context) error {
 		return context.Cause(ctx)
 	}
 
-	if lost := d.countLostOutcomes() - d.lostOutcomes; lost > 0 {
+	if lost := d.router.countLostOutcomes() - d.lostOutcomes; lost > 0 {
 		err = errors.Join(err, fmt.Errorf("cannot store the outcomes of finished jobs (%d)", lost))
 	}
 	return err
 }
 
-func (d *drain) FlushReplies(ctx context.Context) error { return d.all.server.Unsubscribe(ctx) }
+// FlushReplies stops answering dispatchers, and waits until NATS has received the last replies.
+func (d *Drain) FlushReplies(ctx context.Context) error { return d.all.server.Unsubscribe(ctx) }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing"
 )
 
@@ -15,27 +16,31 @@ import (
 func TestGatherOmitsNodeThatHasBegunToLeave(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		ctx, server := t.Context(), natstest.Memory(t)
-		members := []routing.Member{
-			{ID: "a", Token: "t1", Kinds: []string{"ask"}},
-			{ID: "b", Token: "t2", Kinds: []string{"ask"}},
-		}
-		start := func(m routing.Member) *routing.Router {
-			r, err := routing.New(server.Dial(t), routing.Config{Cluster: "shop", Node: m.ID})
-			if err != nil {
+		start := func(id string) (*routing.Router, kvregistry.Member) {
+			nc := server.Dial(t)
+			r, err := routing.New(nc, routing.Config{Cluster: "shop", Node: id})
+			registry, registryErr := kvregistry.New(nc, kvregistry.Config{Cluster: "shop", Node: id})
+			if err := errors.Join(err, registryErr); err != nil {
 				t.Fatal(err)
 			}
-			t.Cleanup(func() { _ = r.Close() })
+			t.Cleanup(func() { _ = errors.Join(r.Close(), registry.Close()) })
 			r.Handle("ask", func(context.Context, *routing.Msg) (routing.Raw, error) { return routing.Raw{}, nil }, routing.HandleOptions{})
-			err = errors.Join(r.Open(ctx), r.Prepare(ctx, m.Token))
-			r.Update(members, true)
-			if err := errors.Join(err, r.Start(ctx)); err != nil {
+			if err := errors.Join(r.Open(ctx, registry), r.Prepare(ctx, "token-"+id)); err != nil {
 				t.Fatal(err)
 			}
-			return r
+			return r, kvregistry.Member{ID: id, Token: "token-" + id, Kinds: []string{"ask"}, State: kvregistry.Online}
 		}
-		a, b := start(members[0]), start(members[1])
+		a, first := start("a")
+		b, second := start("b")
+		a.Update(kvregistry.View{Members: []kvregistry.Member{first, second}})
+
+		drain, err := b.BeginDrain()
+		if err != nil {
+			t.Fatal(err)
+		}
+		drain.StopIntake(ctx)
 		drained := make(chan error, 1)
-		go func() { drained <- b.Drain(ctx) }()
+		go func() { drained <- drain.AwaitHandlers(ctx) }()
 		time.Sleep(225 * time.Millisecond) // It refuses calls after 200 ms.
 		for name, tt := range map[string]struct {
 			to   routing.Many

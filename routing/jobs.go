@@ -11,7 +11,7 @@ import (
 )
 
 // PrepareSend returns the message that Send would store for a target that names one node.
-func (r internals) PrepareSend(ctx context.Context, to Target, m Raw, o SendOptions) (_ jobrecord.Message, err error) {
+func (r *Router) PrepareSend(ctx context.Context, to Target, m Raw, o SendOptions) (_ jobrecord.Message, err error) {
 	defer func() { err = opError("send", err) }()
 	parts, err := r.openComponents()
 	if err != nil {
@@ -29,7 +29,7 @@ func (r internals) PrepareSend(ctx context.Context, to Target, m Raw, o SendOpti
 }
 
 // SendPrepared stores a result of PrepareSend. It returns the errors of Send.
-func (r internals) SendPrepared(ctx context.Context, m jobrecord.Message) error {
+func (r *Router) SendPrepared(ctx context.Context, m jobrecord.Message) error {
 	parts, err := r.openComponents()
 	if err == nil {
 		err = parts.store.SendGrouped(ctx, msgstore.Message(m))
@@ -38,7 +38,7 @@ func (r internals) SendPrepared(ctx context.Context, m jobrecord.Message) error 
 }
 
 // SendAllPrepared is SendPrepared for up to 1,000 messages, which it stores in any order.
-func (r internals) SendAllPrepared(ctx context.Context, ms []jobrecord.Message) []error {
+func (r *Router) SendAllPrepared(ctx context.Context, ms []jobrecord.Message) []error {
 	parts, err := r.openComponents()
 	if err != nil {
 		return slices.Repeat([]error{opError("send", err)}, len(ms))
@@ -55,4 +55,4 @@ func (r internals) SendAllPrepared(ctx context.Context, ms []jobrecord.Message) 
 }
 
 // JobMeter returns the meter in which the node counts the outcomes of jobs.
-func (r internals) JobMeter() *jobmeter.Meter { return r.jobMeter }
+func (r *Router) JobMeter() *jobmeter.Meter { return r.jobMeter }

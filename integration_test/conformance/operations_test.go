@@ -60,6 +60,15 @@ var exceptions = map[string]exception{
 var withoutRow = map[string]string{
 	"cluster.ListenAndServe":            "it serves HTTP, and makes no request to NATS",
 	"cluster.HTTPServer.ListenAndServe": "it serves HTTP, and makes no request to NATS",
+
+	"kvregistry.Registry.Campaign":             "it is Lock with another name, and the rows of Lead and Spread use it",
+	"kvregistry.Registry.FindTaskHolder":       "it is Holder with another name",
+	"kvregistry.Registry.ListRecords":          "it makes one attempt, which the router repeats: see the row of PauseKind",
+	"kvregistry.Registry.ReadRecord":           "it makes one attempt, after whose failure no consumer is deleted",
+	"kvregistry.Registry.Recheck":              "it is Check without a write",
+	"kvregistry.Registry.StopTerms":            "it is a step of Leave",
+	"kvregistry.Registry.OutlastSilentHolders": "it is a step of Leave",
+	"kvregistry.Registry.OutliveTerm":          "it makes no request to NATS",
 }
 
 func TestEveryOperationHasARow(t *testing.T) {

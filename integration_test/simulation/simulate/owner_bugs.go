@@ -31,7 +31,7 @@ var ownerBugs = []bug{
 		under: "cluster", function: "Node.publishReadiness",
 		old: "hasChanged := state.recordCheck(ready, time.Now())",
 		new: "if $on { state.wasReady = false }; $0; " +
-			"if $on && hasChanged { n.updateOffer(func(*offer.Offer) { n.offer.failsCheck = !ready }); continue }",
+			"if $on && hasChanged { n.updateOffer(func(*kvregistry.Offer) { n.offer.failsCheck = !ready }); continue }",
 	},
 	{
 		name: "shared-failure-moves-tasks", feature: "readiness", features: "only,send,any,nodes,spread,readiness",
@@ -55,7 +55,7 @@ var ownerBugs = []bug{
 	},
 	{
 		name: "leave-abandons-holder", feature: "locks", features: "only,send,any,nodes,faults,storm,leave,sessions",
-		under: "kvregistry", function: "Registry.stopTerms",
+		under: "kvregistry", function: "Registry.StopTerms",
 		new: "if $on { r.cancelTerms(ErrClosed) }",
 	},
 	{

@@ -1,6 +1,6 @@
+// Package offer decides which work a member may be given, for the routing of messages and for the owners of keys. It has no
+// clock and does no I/O.
 package offer
-
-// This file decides what a member may be given. It has no clock and does no I/O.
 
 // Stage is how far a member has come in its shutdown.
 type Stage int
@@ -17,7 +17,7 @@ const (
 type Condition struct {
 	Stage          Stage
 	IsUnready      bool // by its own account
-	KeepsTasks     bool // See Offer.Kept.
+	KeepsTasks     bool // See Kept in kvregistry.Member.
 	IsUnresponsive bool
 }
 
@@ -32,7 +32,6 @@ const (
 	Broadcast             // It waits for the member.
 	Key                   // the ownership of a key among the handlers of a kind, or among all members
 	Task                  // the ownership of a key in a spread
-	Probe                 // the requests of a load balancer, for which the member itself decides
 )
 
 // Rank orders the members that could take some work. Only those with the highest rank get it.
@@ -50,11 +49,11 @@ const (
 
 // Rank returns how much a member in this condition is preferred for some work.
 func (c Condition) Rank(w Work) Rank {
-	needsServing := w == Key || w == Task || w == Probe
+	needsServing := w == Key || w == Task
 	switch {
-	case c.Stage == Gone, c.Stage != Serving && needsServing, c.IsUnready && w == Probe:
+	case c.Stage == Gone, c.Stage != Serving && needsServing:
 		return Never
-	case w == Broadcast, w == Probe:
+	case w == Broadcast:
 		return Preferred
 	case w == Task && c.IsUnready && !c.KeepsTasks:
 		return ifAllAreUnready

@@ -17,8 +17,10 @@ import (
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/internal/limiter"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
@@ -109,7 +111,7 @@ type node struct {
 // join starts a node that handles the kind "k".
 func (l *lab) join(t testing.TB, id string, handle func(context.Context, *handler.Message) error) *node {
 	t.Helper()
-	n := &node{lab: l, nc: l.Dial(t), member: members.Member{ID: id, Token: rand.Text(), Kinds: []string{"k"}, Mail: "wait"}}
+	n := &node{lab: l, nc: l.Dial(t), member: members.Member{Member: kvregistry.Member{ID: id, Token: rand.Text(), Kinds: []string{"k"}, Mail: "wait"}}}
 	n.alive, n.crash = context.WithCancel(context.Background())
 	n.runner = handler.New(handler.Kind{Name: "k", Handle: func(ctx context.Context, m *handler.Message) (handler.Answer, error) {
 		return handler.Answer{}, handle(ctx, m)
@@ -124,7 +126,7 @@ func (l *lab) join(t testing.TB, id string, handle func(context.Context, *handle
 	if err != nil {
 		t.Fatal(err)
 	}
-	q := queue.New(stored, queue.Config{Kinds: kinds})
+	q := newQueue(stored, queue.Config{Kinds: kinds})
 	n.Keys, err = New(n.nc, Config{
 		Cluster: "test", Node: id, Kinds: kinds, Queue: q, Caller: caller, Log: log, View: l.view, Pick: l.pick, OnFailover: func() {},
 		Memory: l.memory,
@@ -187,7 +189,7 @@ func (l *lab) next(partition int) string {
 		if _, ok := now.Member(id); ok {
 			continue
 		}
-		then := now.Next(append(all, members.Member{ID: id, Kinds: []string{"k"}, Mail: "wait"}), true)
+		then := now.Next(append(all, members.Member{Member: kvregistry.Member{ID: id, Kinds: []string{"k"}, Mail: "wait"}}), true)
 		if members.Owner(keyLayout{}.lockName(partition), then.Workers("")) == id {
 			return id
 		}
@@ -247,4 +249,10 @@ func receive[T any](t testing.TB, from <-chan T) (v T) {
 		t.Fatal("no handler has run within 20 s")
 	}
 	return v
+}
+
+// newQueue returns a queue whose kinds need no permits.
+func newQueue(s *msgstore.Store, c queue.Config) *queue.Queue {
+	c.Limiter = &limiter.Limiter{}
+	return queue.New(s, c)
 }

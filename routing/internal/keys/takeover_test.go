@@ -15,6 +15,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/members"
@@ -336,7 +337,7 @@ func TestOldMessageWaitsForItsNode(t *testing.T) {
 	if err != nil || !ok {
 		t.Fatal(ok, err)
 	}
-	l.set(members.Member{ID: "gone", Token: "gone", State: members.Left, Kinds: []string{"gone"}, Mail: "wait"})
+	l.set(members.Member{Member: kvregistry.Member{ID: "gone", Token: "gone", Kinds: []string{"gone"}, Mail: "wait"}, State: members.Left})
 	d := ofKeys(&dispatcher{Keys: n.Keys, partition: 3, term: term{t.Context(), 1}, ctx: t.Context(), loop: dispatch.NewLoop(t.Context(), 0)})
 	d.queues.add(&message{seq: stored.Seq, key: key, kind: "gone", stored: time.Now().Add(-73 * time.Hour)})
 	d.queues.forKind("gone").unhandledSince = time.Now().Add(-5 * time.Hour)

@@ -43,7 +43,7 @@ type Config struct {
 	Log *slog.Logger
 }
 
-// Limiter runs the gates of a node, and the arbiters whose locks the node holds. A nil Limiter limits nothing.
+// Limiter runs the gates of a node, and the arbiters whose locks the node holds.
 type Limiter struct {
 	Config
 	gates map[string]*gate // by kind; never changes
@@ -71,9 +71,6 @@ func New(ctx context.Context, c Config) *Limiter {
 
 // Runners returns the RPC handlers of the package by kind.
 func (l *Limiter) Runners() map[string]*handler.Runner {
-	if l == nil {
-		return nil
-	}
 	all := map[string]*handler.Runner{}
 	for name, handle := range map[string]handler.Func{grantKind: l.handleGrant, reportKind: l.handleReport} {
 		all[name] = handler.New(handler.Kind{Name: name, Handle: handle, ServeWhileLeaving: true, Log: l.Log})
@@ -104,7 +101,7 @@ func (p Permit) Release(used bool) {
 
 // Covers reports whether the handlers of a kind need permits.
 func (l *Limiter) Covers(r *handler.Runner) bool {
-	if l == nil || r.Subscription {
+	if l.gates[r.Name] == nil {
 		return false
 	}
 	return !l.View().Limit(r.Name).IsZero() || !r.Limit().IsZero()
@@ -178,7 +175,7 @@ func (l *Limiter) probeForArbiter(g *gate) {
 // NoteRedelivery makes the arbiter count the handlers of a kind from now on. The consumer of its work queue no longer can:
 // the node of the earlier delivery may still be running the message, or may acknowledge it while it runs here.
 func (l *Limiter) NoteRedelivery(kind string) {
-	if l != nil && l.gates[kind] != nil {
+	if l.gates[kind] != nil {
 		l.share(l.gates[kind])
 	}
 }
@@ -264,9 +261,6 @@ func (l *Limiter) handleReport(ctx context.Context, m *handler.Message) (handler
 
 // Holds returns which limit holds messages back, for each such kind whose arbiter runs on this node.
 func (l *Limiter) Holds() map[string]waiting.Hold {
-	if l == nil {
-		return nil
-	}
 	all := map[string]waiting.Hold{}
 	for kind, g := range l.gates {
 		if a := g.arbiter.Load(); a != nil {
@@ -279,17 +273,10 @@ func (l *Limiter) Holds() map[string]waiting.Hold {
 }
 
 // Stop ends all waits for permits, and lets other nodes take over the arbiters. Running handlers still count.
-func (l *Limiter) Stop() {
-	if l != nil {
-		l.stop()
-	}
-}
+func (l *Limiter) Stop() { l.stop() }
 
 // Close stops the Limiter and waits for its goroutines.
 func (l *Limiter) Close() {
-	if l == nil {
-		return
-	}
 	l.closing.Lock()
 	l.close()
 	l.closing.Unlock()

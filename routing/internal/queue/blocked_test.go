@@ -13,6 +13,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
@@ -24,7 +25,7 @@ func (l *scheduleLab) startWith(id string, f func(*handler.Message) error) *queu
 		Name: "k", Concurrency: 1, Handle: handle(func(_ context.Context, m *handler.Message) error { return f(m) }),
 	})
 	l.config.Node = id
-	q := queue.New(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
+	q := newQueue(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
 	l.t.Cleanup(func() { _ = q.Close() })
 	l.check(errors.Join(q.Prepare(l.t.Context()), q.Start(l.t.Context())))
 	return q
@@ -96,7 +97,7 @@ func TestMailboxTransferResumesSoonAfterAFullStream(t *testing.T) {
 		send(t, q, msgstore.Node("gone"), "x")
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan error)
-		go func() { done <- q.Transfer(ctx, "gone", queue.Move) }()
+		go func() { done <- q.Transfer(ctx, "gone", kvregistry.MailReroute) }()
 		time.Sleep(5 * time.Second) // The move is refused.
 		accept()
 		time.Sleep(3 * time.Second) // The next attempt must be within this time.
@@ -152,7 +153,7 @@ func TestJoinDoesNotUpdateAnUnchangedConsumer(t *testing.T) {
 func TestReleaseSkipsTheMessagesOfOtherKinds(t *testing.T) {
 	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
 		k := handler.New(handler.Kind{Name: "k"})
-		q := queue.New(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
+		q := newQueue(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
 		defer func() { _ = q.Close() }()
 		l.check(q.Prepare(t.Context()))
 		send(t, q, msgstore.Any, "first")

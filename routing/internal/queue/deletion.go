@@ -7,11 +7,11 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/link/registrylink"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
@@ -112,7 +112,7 @@ func (c *consumer) awaitDeletion(ctx context.Context) error {
 }
 
 // isVacant reports whether the node of a consumer is neither a member, nor joining, nor pulling from it.
-func isVacant(info *jetstream.ConsumerInfo, r registrylink.Record) bool {
+func isVacant(info *jetstream.ConsumerInfo, r kvregistry.Record) bool {
 	hasEndedSince := !r.Ended.Before(info.Created.Truncate(time.Millisecond))
 	mayBeJoining := isRecent(info) && !hasEndedSince
 	return !r.IsPresent && !mayBeJoining && info.NumWaiting == 0

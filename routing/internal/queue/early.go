@@ -5,6 +5,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
@@ -41,7 +42,7 @@ func (q *Queue) resolveRoute(m *message) (msgstore.Target, bool) {
 		return to, wire.CheckNode(node) == nil && (node == q.Node || !q.Gone(node))
 	}
 	if to == msgstore.All && m.Header.Get(msgstore.HeaderSelect) == "" {
-		return to, q.Mail != None || q.HasMailRecipient(m.Kind)
+		return to, q.Mail != kvregistry.MailNone || q.HasMailRecipient(m.Kind)
 	}
 	id, ok := q.Choose(m.Kind, m.Header)
 	if to == msgstore.All {

@@ -37,7 +37,7 @@ func blockingKind(ran *runs, finish <-chan struct{}) handler.Kind {
 }
 
 func (l *scheduleLab) startKind(k handler.Kind) *queue.Queue {
-	q := queue.New(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": handler.New(k)}})
+	q := newQueue(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": handler.New(k)}})
 	l.t.Cleanup(func() { _ = q.Close() })
 	l.check(q.Prepare(l.t.Context()))
 	l.check(q.Start(l.t.Context()))
@@ -68,7 +68,7 @@ func TestReleaseSparesOwnMessagesWithoutTheirClaims(t *testing.T) {
 		store := must(msgstore.Open(t.Context(), natstest.Dial(t, "", nats.InProcessServer(link)), config{Node: "busy"}.store()))
 
 		var ran runs
-		q := queue.New(store, queue.Config{Kinds: map[string]*handler.Runner{"k": handler.New(blockingKind(&ran, nil))}})
+		q := newQueue(store, queue.Config{Kinds: map[string]*handler.Runner{"k": handler.New(blockingKind(&ran, nil))}})
 		defer func() { _ = q.Close() }()
 		if err := errors.Join(q.Prepare(t.Context()), q.Start(t.Context())); err != nil {
 			t.Fatal(err)
@@ -124,7 +124,7 @@ func TestAcksAreRepeatedOnceANewLeaderAcceptsThem(t *testing.T) {
 		var ran runs
 		k := ran.kind()
 		k.Name = "k"
-		q := queue.New(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": handler.New(k)}})
+		q := newQueue(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": handler.New(k)}})
 		defer func() { _ = q.Close() }()
 		q.AssumeReplicas()
 		l.check(q.Prepare(t.Context()))

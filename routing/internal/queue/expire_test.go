@@ -9,8 +9,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing/internal/msgstore"
-	"github.com/catga/catga-go/routing/internal/queue"
 )
 
 // What a living node does not handle goes by its policy, too. It is not kept forever.
@@ -18,18 +18,18 @@ func TestMailOfAnotherKind(t *testing.T) {
 	url := natstest.Start(t).URL()
 	old := strconv.FormatInt(time.Now().Add(-73*time.Hour).UnixMilli(), 10)
 	for name, c := range map[string]struct {
-		mail   queue.Mail
+		mail   kvregistry.MailPolicy
 		to     msgstore.Target
 		header nats.Header
 		want   string // the subject where the message is stored next begins with this
 	}{
-		"keep":                              {queue.Keep, msgstore.Node("n"), nil, "later.MAIL."},
-		"keep, and it is old":               {queue.Keep, msgstore.Node("n"), nats.Header{"Catga-Sent": {old}}, "dead.other"},
-		"move":                              {queue.Move, msgstore.Node("n"), nil, "work.other"},
-		"dead letter":                       {queue.Dead, msgstore.Node("n"), nil, "dead.other"},
-		"a selector chose it":               {queue.Dead, msgstore.Chosen("n"), nats.Header{"Select": {"b"}}, "node.b.-.other"},
-		"a selector chooses no other":       {queue.Move, msgstore.Chosen("n"), nil, "later.MAIL."},
-		"the retry of a selected broadcast": {queue.Dead, msgstore.Node("n"), nats.Header{"Select": {"b"}}, "dead.other"},
+		"keep":                              {kvregistry.MailKeep, msgstore.Node("n"), nil, "later.MAIL."},
+		"keep, and it is old":               {kvregistry.MailKeep, msgstore.Node("n"), nats.Header{"Catga-Sent": {old}}, "dead.other"},
+		"move":                              {kvregistry.MailReroute, msgstore.Node("n"), nil, "work.other"},
+		"dead letter":                       {kvregistry.MailDeadLetter, msgstore.Node("n"), nil, "dead.other"},
+		"a selector chose it":               {kvregistry.MailDeadLetter, msgstore.Chosen("n"), nats.Header{"Select": {"b"}}, "node.b.-.other"},
+		"a selector chooses no other":       {kvregistry.MailReroute, msgstore.Chosen("n"), nil, "later.MAIL."},
+		"the retry of a selected broadcast": {kvregistry.MailDeadLetter, msgstore.Node("n"), nats.Header{"Select": {"b"}}, "dead.other"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var none runs

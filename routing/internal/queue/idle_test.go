@@ -15,6 +15,7 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/natstest/testbed"
 	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/internal/limiter"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
@@ -45,6 +46,7 @@ func startNode(t *testing.T, nc *nats.Conn, id string, cfg Config, isReplicated 
 	if err != nil {
 		t.Fatal(err)
 	}
+	cfg.Limiter = &limiter.Limiter{}
 	q := New(store, cfg)
 	q.assumesReplicas = isReplicated
 	t.Cleanup(func() { _ = q.Close() })

@@ -16,7 +16,9 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/internal/limiter"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
 )
@@ -44,7 +46,7 @@ func must[T any](v T, err error) T {
 type config struct {
 	Node      string
 	Kinds     map[string]*handler.Runner
-	Mail      queue.Mail
+	Mail      kvregistry.MailPolicy
 	Anonymous bool
 	Streams   provision.Options
 	Choose    func(kind string, h nats.Header) (id string, ok bool)
@@ -65,7 +67,7 @@ func open(t testing.TB, url string, c config) *queue.Queue {
 	if err != nil {
 		t.Fatal(err)
 	}
-	q := queue.New(s, queue.Config{
+	q := newQueue(s, queue.Config{
 		Kinds: c.Kinds, Mail: c.Mail, Anonymous: c.Anonymous, MatchesBroadcast: c.Meant, LongAfter: c.LongAfter,
 	})
 	t.Cleanup(func() { _ = q.Close() })
@@ -122,7 +124,7 @@ func playNode(spec nodeSpec) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute) // a NATS server may be down
 	defer cancel()
 	s := must(msgstore.Open(ctx, nc, config{Node: spec.ID}.store()))
-	q := queue.New(s, queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
+	q := newQueue(s, queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
 	fmt.Println("ready")
 	if err := errors.Join(q.Prepare(ctx), q.Start(ctx)); err != nil {
 		return err
@@ -189,4 +191,19 @@ func holds(t testing.TB, url, name string, n uint64) {
 		i, err := s.Info(t.Context())
 		return err == nil && i.State.Msgs == n
 	})
+}
+
+// newQueue returns a queue whose kinds need no permits, in a cluster that has forgotten every other node.
+func newQueue(s *msgstore.Store, c queue.Config) *queue.Queue {
+	c.Limiter = &limiter.Limiter{}
+	c.Records = noRecords{}
+	return queue.New(s, c)
+}
+
+type noRecords struct{}
+
+func (noRecords) ListRecords(context.Context) (map[string]kvregistry.Record, error) { return nil, nil }
+
+func (noRecords) ReadRecord(context.Context, string) (kvregistry.Record, error) {
+	return kvregistry.Record{}, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
@@ -97,7 +98,7 @@ func TestTransferEndsWithItsContext(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	ended := make(chan error, 1)
-	go func() { ended <- q.Transfer(ctx, "lost", queue.Dead) }()
+	go func() { ended <- q.Transfer(ctx, "lost", kvregistry.MailDeadLetter) }()
 	if _, err := tries.NextMsg(20 * time.Second); err != nil {
 		t.Fatal(err)
 	}
@@ -114,7 +115,7 @@ func TestTransferEndsWithItsContext(t *testing.T) {
 
 func TestMailboxOfALostNode(t *testing.T) {
 	t.Parallel()
-	for name, mail := range map[string]queue.Mail{"keep": queue.Keep, "move": queue.Move, "dead letter": queue.Dead} {
+	for name, mail := range map[string]kvregistry.MailPolicy{"keep": kvregistry.MailKeep, "move": kvregistry.MailReroute, "dead letter": kvregistry.MailDeadLetter} {
 		t.Run(name, func(t *testing.T) {
 			url := natstest.Start(t).URL()
 			lost := startNode(t, url, "lost")
@@ -124,7 +125,7 @@ func TestMailboxOfALostNode(t *testing.T) {
 			lost.Await("run")
 			lost.Kill()
 			send(t, q, msgstore.Node("lost"), "x")
-			if mail == queue.Keep {
+			if mail == kvregistry.MailKeep {
 				start := time.Now()
 				var again runs
 				join(t, url, "lost", again.kind())
@@ -134,7 +135,7 @@ func TestMailboxOfALostNode(t *testing.T) {
 				ctx, stop := context.WithCancel(t.Context())
 				moved := make(chan error)
 				go func() { moved <- q.Transfer(ctx, "lost", mail) }()
-				if mail == queue.Move {
+				if mail == kvregistry.MailReroute {
 					natstest.Eventually(t, "another node runs both", func() bool { return ran.len() == 2 })
 					send(t, q, msgstore.Node("lost"), "late")
 					natstest.Eventually(t, "also what comes later", func() bool { return ran.len() == 3 })

@@ -11,6 +11,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
@@ -26,7 +27,7 @@ type leftovers struct{ mailbox, broadcasts bool }
 
 // findLeftovers looks for the consumers of an earlier run.
 func (q *Queue) findLeftovers(ctx context.Context) (found leftovers, err error) {
-	if q.Mail != None || q.Anonymous || len(q.Kinds) == 0 {
+	if q.Mail != kvregistry.MailNone || q.Anonymous || len(q.Kinds) == 0 {
 		return found, nil
 	}
 

@@ -22,7 +22,7 @@ func TestElectionDoesNotDelayRelease(t *testing.T) {
 				var ran runs
 				k := ran.kind()
 				k.Name = "k"
-				q := queue.New(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": handler.New(k)}})
+				q := newQueue(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": handler.New(k)}})
 				defer func() { _ = q.Close() }()
 				l.check(q.Prepare(t.Context()))
 				send(t, q, msgstore.Any, "lost")
@@ -47,7 +47,7 @@ func TestReleaseWhileAllPlacesAreBusy(t *testing.T) {
 	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
 		var ran runs
 		finish := make(chan struct{})
-		q := queue.New(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": handler.New(blockingKind(&ran, finish))}})
+		q := newQueue(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": handler.New(blockingKind(&ran, finish))}})
 		defer func() { _ = q.Close() }()
 		l.check(q.Prepare(t.Context()))
 		send(t, q, msgstore.Any, "lost")
@@ -76,7 +76,7 @@ func TestStartOutlastsAConsumerThatIsNotFound(t *testing.T) {
 		var ran runs
 		k := ran.kind()
 		k.Name = "k"
-		q := queue.New(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": handler.New(k)}})
+		q := newQueue(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": handler.New(k)}})
 		defer func() { _ = q.Close() }()
 		l.check(q.Prepare(t.Context()))
 		l.check(l.js.DeleteConsumer(t.Context(), q.Stream(msgstore.Mail), q.Naming.NodeConsumer(q.Node)))

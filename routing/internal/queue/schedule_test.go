@@ -82,7 +82,7 @@ func (l *scheduleLab) startNode() *queue.Queue {
 		l.handled = append(l.handled, m)
 		return nil
 	})})
-	q := queue.New(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
+	q := newQueue(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
 	l.t.Cleanup(func() { _ = q.Close() })
 	l.check(errors.Join(q.Prepare(l.t.Context()), q.Start(l.t.Context())))
 	return q
@@ -394,7 +394,7 @@ func TestRetriesDoNotCountAsCrashesWhileNATSIsOutOfStorage(t *testing.T) {
 			l.handled = append(l.handled, m)
 			return nil
 		})})
-		q := queue.New(l.sender, queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
+		q := newQueue(l.sender, queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
 		defer q.Close()
 		l.check(errors.Join(q.Prepare(t.Context()), q.Start(t.Context())))
 		l.delay("flaky", 0)

@@ -15,7 +15,9 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/internal/limiter"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
@@ -80,7 +82,7 @@ type node struct {
 
 // join starts a node that handles the kinds. Messages whose id begins with "slow" run until the
 // node is closed.
-func (c *cluster) join(t testing.TB, id string, mail queue.Mail, kinds ...string) *node {
+func (c *cluster) join(t testing.TB, id string, mail kvregistry.MailPolicy, kinds ...string) *node {
 	t.Helper()
 	runners := map[string]*handler.Runner{}
 	for _, kind := range kinds {
@@ -103,11 +105,11 @@ func (c *cluster) join(t testing.TB, id string, mail queue.Mail, kinds ...string
 		t.Fatal(err)
 	}
 	token := rand.Text()
-	q := queue.New(s, queue.Config{Kinds: runners, Mail: mail, Incarnation: func() string { return token }})
+	q := newQueue(s, queue.Config{Kinds: runners, Mail: mail, Incarnation: func() string { return token }})
 	if err := q.Prepare(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	n := &node{Queue: q, nc: nc, member: members.Member{ID: id, Token: token, Kinds: kinds, Mail: string(mail)}}
+	n := &node{Queue: q, nc: nc, member: members.Member{Member: kvregistry.Member{ID: id, Token: token, Kinds: kinds, Mail: mail}}}
 	c.set(n.member)
 	if err := q.Start(t.Context()); err != nil {
 		t.Fatal(err)
@@ -181,4 +183,19 @@ func send(t testing.TB, n *node, to msgstore.Target, ids ...string) {
 			t.Fatal(err)
 		}
 	}
+}
+
+// newQueue returns a queue whose kinds need no permits, in a cluster that has forgotten every other node.
+func newQueue(s *msgstore.Store, c queue.Config) *queue.Queue {
+	c.Limiter = &limiter.Limiter{}
+	c.Records = noRecords{}
+	return queue.New(s, c)
+}
+
+type noRecords struct{}
+
+func (noRecords) ListRecords(context.Context) (map[string]kvregistry.Record, error) { return nil, nil }
+
+func (noRecords) ReadRecord(context.Context, string) (kvregistry.Record, error) {
+	return kvregistry.Record{}, nil
 }

@@ -7,14 +7,13 @@ import (
 	"testing"
 
 	"github.com/catga/catga-go/internal/policy/flow"
-	"github.com/catga/catga-go/internal/policy/offer"
+	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/msgstore"
-	"github.com/catga/catga-go/routing/internal/queue"
 )
 
 func member(id string, incarnation int, state members.State, kinds ...string) members.Member {
-	return members.Member{ID: id, Token: fmt.Sprint(incarnation), State: state, Kinds: kinds, Mail: string(queue.Keep)}
+	return members.Member{Member: kvregistry.Member{ID: id, Token: fmt.Sprint(incarnation), Kinds: kinds, Mail: kvregistry.MailKeep}, State: state}
 }
 
 func view(all []members.Member) *members.View {
@@ -60,7 +59,7 @@ func TestReleases(t *testing.T) {
 	limiting := a
 	limiting.Limits = map[string]string{"l": flow.KindLimit{Concurrency: 1}.Encode()}
 	restarted := member("c", 5, members.Alive, "new")
-	restarted.Predecessors = []offer.Predecessor{{Token: c.Token, Kinds: c.Kinds}}
+	restarted.Predecessors = []kvregistry.Member{{Token: c.Token, Kinds: c.Kinds}}
 	for name, test := range map[string]struct {
 		before, now []members.Member
 		want        []string // by all nodes of now together
@@ -104,8 +103,8 @@ func TestReleases(t *testing.T) {
 }
 
 func TestTasks(t *testing.T) {
-	node := func(state members.State, mail queue.Mail) members.Member {
-		return members.Member{ID: "n", State: state, Mail: string(mail), Kinds: []string{"k"}}
+	node := func(state members.State, mail kvregistry.MailPolicy) members.Member {
+		return members.Member{Member: kvregistry.Member{ID: "n", Mail: mail, Kinds: []string{"k"}}, State: state}
 	}
 	mailbox := msgstore.Contents{Mailboxes: map[string]bool{"n": false}}
 	chosen := msgstore.Contents{Mailboxes: map[string]bool{"n": true}}
@@ -115,16 +114,16 @@ func TestTasks(t *testing.T) {
 		stored msgstore.Contents
 		want   task // the zero task: nothing
 	}{
-		"a living node":                         {[]members.Member{node(members.Alive, queue.Move)}, chosen, task{}},
-		"a leaving node":                        {[]members.Member{node(members.Leaving, queue.Move)}, chosen, task{}},
-		"a lost node keeps its mailbox":         {[]members.Member{node(members.Lost, queue.Keep)}, mailbox, task{}},
-		"but not what selectors have sent":      {[]members.Member{node(members.Lost, queue.Keep)}, chosen, task{node: "n", policy: queue.Keep}},
-		"the mailbox of a lost node moves":      {[]members.Member{node(members.Lost, queue.Move)}, mailbox, task{node: "n", policy: queue.Move}},
-		"the mailbox of a node that left moves": {[]members.Member{node(members.Left, queue.Move)}, mailbox, task{node: "n", policy: queue.Move}},
-		"its messages become dead letters":      {[]members.Member{node(members.Lost, queue.Dead)}, mailbox, task{node: "n", policy: queue.Dead}},
-		"a mailbox without a record":            {nil, mailbox, task{node: "n", policy: queue.Dead, expired: true}},
-		"work that a living node handles":       {[]members.Member{node(members.Alive, queue.Keep)}, work, task{}},
-		"work that a lost node handled":         {[]members.Member{node(members.Lost, queue.Keep)}, work, task{}},
+		"a living node":                         {[]members.Member{node(members.Alive, kvregistry.MailReroute)}, chosen, task{}},
+		"a leaving node":                        {[]members.Member{node(members.Leaving, kvregistry.MailReroute)}, chosen, task{}},
+		"a lost node keeps its mailbox":         {[]members.Member{node(members.Lost, kvregistry.MailKeep)}, mailbox, task{}},
+		"but not what selectors have sent":      {[]members.Member{node(members.Lost, kvregistry.MailKeep)}, chosen, task{node: "n", policy: kvregistry.MailKeep}},
+		"the mailbox of a lost node moves":      {[]members.Member{node(members.Lost, kvregistry.MailReroute)}, mailbox, task{node: "n", policy: kvregistry.MailReroute}},
+		"the mailbox of a node that left moves": {[]members.Member{node(members.Left, kvregistry.MailReroute)}, mailbox, task{node: "n", policy: kvregistry.MailReroute}},
+		"its messages become dead letters":      {[]members.Member{node(members.Lost, kvregistry.MailDeadLetter)}, mailbox, task{node: "n", policy: kvregistry.MailDeadLetter}},
+		"a mailbox without a record":            {nil, mailbox, task{node: "n", policy: kvregistry.MailDeadLetter, expired: true}},
+		"work that a living node handles":       {[]members.Member{node(members.Alive, kvregistry.MailKeep)}, work, task{}},
+		"work that a lost node handled":         {[]members.Member{node(members.Lost, kvregistry.MailKeep)}, work, task{}},
 		"work that nobody handles":              {[]members.Member{member("m", 1, members.Alive, "l")}, work, task{kind: "k", expired: true}},
 	} {
 		want := map[task]bool{test.want: true}

@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/msgstore"
@@ -38,7 +39,7 @@ func playNode(spec nodeSpec) error {
 	}})
 	s, err := msgstore.Open(context.Background(), nc, msgstore.Config{Cluster: "test", Node: "lost"})
 	must(err)
-	q := queue.New(s, queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
+	q := newQueue(s, queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
 	must(q.Prepare(context.Background()))
 	must(q.Start(context.Background()))
 	natstest.AwaitEndOfInput()
@@ -52,10 +53,10 @@ func TestKilledProcess(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			server := natstest.Start(t)
 			c := &cluster{view: newView(), dial: func() *nats.Conn { return natstest.Dial(t, server.URL()) }, ran: map[string][]string{}}
-			a := c.join(t, "a", queue.Keep, "k")
+			a := c.join(t, "a", kvregistry.MailKeep, "k")
 			a.Kinds["k"].Pause()
 			process := natstest.Spawn(t, natstest.Role(nodeSpec{server.URL()}))
-			lost := members.Member{ID: "lost", Token: "t", Kinds: []string{"k"}, Mail: string(queue.Move)}
+			lost := members.Member{Member: kvregistry.Member{ID: "lost", Token: "t", Kinds: []string{"k"}, Mail: kvregistry.MailReroute}}
 			c.set(lost)
 			var ids []string
 			for i := range 50 {

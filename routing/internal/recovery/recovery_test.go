@@ -11,25 +11,25 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/msgstore"
-	"github.com/catga/catga-go/routing/internal/queue"
 )
 
 // What a lost node had in progress runs elsewhere at once. What living nodes have does not.
 func TestWorkOfALostNode(t *testing.T) {
 	for name, end := range map[string]func(*testing.T, *cluster, *node){
 		"it is marked as dead":                     func(_ *testing.T, c *cluster, lost *node) { c.end(lost, members.Lost) },
-		"its successor has registered before that": func(t *testing.T, c *cluster, _ *node) { c.join(t, "lost", queue.Keep, "other") },
+		"its successor has registered before that": func(t *testing.T, c *cluster, _ *node) { c.join(t, "lost", kvregistry.MailKeep, "other") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {
 				c := inMemory(t)
-				a := c.join(t, "a", queue.Keep, "k")
+				a := c.join(t, "a", kvregistry.MailKeep, "k")
 				send(t, a, msgstore.Any, "slow, at a")
 				c.await(t, "slow, at a", "a")
 				a.Kinds["k"].Pause()
-				lost := c.join(t, "lost", queue.Keep, "k")
+				lost := c.join(t, "lost", kvregistry.MailKeep, "k")
 				send(t, a, msgstore.Any, "slow")
 				c.await(t, "slow", "lost")
 				a.Kinds["k"].Resume()
@@ -52,12 +52,12 @@ func TestWorkOfALostNode(t *testing.T) {
 func TestWorkOfTheOnlyNode(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		c := inMemory(t)
-		n := c.join(t, "n", queue.Keep, "k")
+		n := c.join(t, "n", kvregistry.MailKeep, "k")
 		send(t, n, msgstore.Any, "slow")
 		c.await(t, "slow", "n")
 		c.crash(n)
 		start := time.Now()
-		c.join(t, "n", queue.Keep, "k")
+		c.join(t, "n", kvregistry.MailKeep, "k")
 		c.await(t, "slow", "n", "n")
 		if took := time.Since(start); took > 500*time.Millisecond {
 			t.Errorf("it ran again after %v", took)
@@ -70,7 +70,7 @@ func TestWorkAfterTheHolidays(t *testing.T) {
 	natstest.Slow(t) // days of fake time
 	natstest.Bubble(t, func(t *testing.T) {
 		c := inMemory(t)
-		n := c.join(t, "n", queue.Keep, "k")
+		n := c.join(t, "n", kvregistry.MailKeep, "k")
 		send(t, n, msgstore.Any, "slow")
 		send(t, n, msgstore.Any, "done")
 		c.await(t, "slow", "n")
@@ -85,7 +85,7 @@ func TestWorkAfterTheHolidays(t *testing.T) {
 		c.end(n, members.Left)
 		n.nc.Close()
 		time.Sleep(10 * 24 * time.Hour)
-		c.join(t, "n", queue.Keep, "k")
+		c.join(t, "n", kvregistry.MailKeep, "k")
 		c.await(t, "waits", "n")
 		time.Sleep(10 * time.Second)
 		c.await(t, "done", "n")
@@ -97,11 +97,11 @@ func TestWorkAfterTheHolidays(t *testing.T) {
 func TestMailbox(t *testing.T) {
 	natstest.Heavy(t)
 	for _, state := range []members.State{members.Lost, members.Left} {
-		for name, mail := range map[string]queue.Mail{"keep": queue.Keep, "move": queue.Move, "dead letter": queue.Dead} {
+		for name, mail := range map[string]kvregistry.MailPolicy{"keep": kvregistry.MailKeep, "move": kvregistry.MailReroute, "dead letter": kvregistry.MailDeadLetter} {
 			t.Run(fmt.Sprint(name, state), func(t *testing.T) {
 				natstest.Bubble(t, func(t *testing.T) {
 					c := inMemory(t)
-					a, gone := c.join(t, "a", queue.Keep, "k"), c.join(t, "gone", mail, "k")
+					a, gone := c.join(t, "a", kvregistry.MailKeep, "k"), c.join(t, "gone", mail, "k")
 					send(t, a, msgstore.Node("gone"), "slow")
 					c.await(t, "slow", "gone")
 					c.crash(gone)
@@ -114,15 +114,15 @@ func TestMailbox(t *testing.T) {
 					send(t, a, msgstore.Node("gone"), "new")
 					c.await(t, "new", "gone")
 					switch mail {
-					case queue.Keep:
+					case kvregistry.MailKeep:
 						c.await(t, "slow", "gone", "gone")
 						c.await(t, "x", "gone")
 						c.await(t, "late", "gone")
-					case queue.Move:
+					case kvregistry.MailReroute:
 						c.await(t, "slow", "gone", "a")
 						c.await(t, "x", "a")
 						c.await(t, "late", "a")
-					case queue.Dead:
+					case kvregistry.MailDeadLetter:
 						c.await(t, "slow", "gone")
 						c.await(t, "x")
 						c.await(t, "late")
@@ -141,8 +141,8 @@ func TestMailbox(t *testing.T) {
 func TestChosenNode(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		c := inMemory(t)
-		a, gone := c.join(t, "a", queue.Keep, "k"), c.join(t, "gone", queue.Keep, "k")
-		c.join(t, "b", queue.Keep, "k")
+		a, gone := c.join(t, "a", kvregistry.MailKeep, "k"), c.join(t, "gone", kvregistry.MailKeep, "k")
+		c.join(t, "b", kvregistry.MailKeep, "k")
 		choose := func(id, nodes string) {
 			t.Helper()
 			m := msgstore.Message{To: msgstore.Chosen("gone"), Kind: "k", ID: id, Header: nats.Header{"Catga-Select": {nodes}}}
@@ -160,11 +160,11 @@ func TestChosenNode(t *testing.T) {
 		c.end(gone, members.Lost)
 		c.await(t, "slow", "gone", "b")
 		c.await(t, "chosen", "b")
-		c.join(t, "c", queue.Keep, "k")
+		c.join(t, "c", kvregistry.MailKeep, "k")
 		time.Sleep(2 * time.Minute)
 		c.await(t, "nobody yet", "c")
 		c.await(t, "first")
-		c.join(t, "gone", queue.Keep, "k")
+		c.join(t, "gone", kvregistry.MailKeep, "k")
 		c.await(t, "second", "gone")
 		c.await(t, "first", "gone")
 		c.await(t, "slow", "gone", "b")
@@ -177,7 +177,7 @@ func TestChosenNode(t *testing.T) {
 func TestExpiredNode(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		c := inMemory(t)
-		a, gone, back := c.join(t, "a", queue.Keep, "k"), c.join(t, "gone", queue.Keep, "k"), c.join(t, "back", queue.Keep, "k")
+		a, gone, back := c.join(t, "a", kvregistry.MailKeep, "k"), c.join(t, "gone", kvregistry.MailKeep, "k"), c.join(t, "back", kvregistry.MailKeep, "k")
 		for _, n := range []*node{gone, back} {
 			c.crash(n)
 			c.end(n, members.Lost)
@@ -192,7 +192,7 @@ func TestExpiredNode(t *testing.T) {
 		}
 		c.setStale(false)
 		time.Sleep(30 * time.Second)
-		c.join(t, "back", queue.Keep, "k")
+		c.join(t, "back", kvregistry.MailKeep, "k")
 		c.await(t, "to back", "back")
 		time.Sleep(2 * time.Minute)
 		if dead := c.dead(t, a); !slices.Equal(dead, []string{"to gone"}) {
@@ -206,7 +206,7 @@ func TestWorkThatNobodyHandles(t *testing.T) {
 	natstest.Slow(t) // days of fake time
 	natstest.Bubble(t, func(t *testing.T) {
 		c := inMemory(t)
-		gone := c.join(t, "gone", queue.Keep, "k")
+		gone := c.join(t, "gone", kvregistry.MailKeep, "k")
 		js, err := jetstream.New(gone.nc)
 		if err != nil {
 			t.Fatal(err)
@@ -223,7 +223,7 @@ func TestWorkThatNobodyHandles(t *testing.T) {
 		c.crash(gone)
 		c.forget("gone")
 		time.Sleep(70 * time.Hour)
-		a := c.join(t, "a", queue.Keep, "other") // It has to see the kind without a node for an hour.
+		a := c.join(t, "a", kvregistry.MailKeep, "other") // It has to see the kind without a node for an hour.
 		send(t, a, msgstore.Any, "young")
 		time.Sleep(2*time.Hour - 5*time.Minute)
 		if dead := c.dead(t, a); dead != nil {
@@ -233,7 +233,7 @@ func TestWorkThatNobodyHandles(t *testing.T) {
 		if dead := c.dead(t, a); !slices.Equal(dead, []string{"old", "slow"}) {
 			t.Errorf("the dead letters are %q after 72 h", dead)
 		}
-		c.join(t, "late", queue.Keep, "k")
+		c.join(t, "late", kvregistry.MailKeep, "k")
 		c.await(t, "young", "late")
 	})
 }
@@ -242,7 +242,7 @@ func TestWorkThatNobodyHandles(t *testing.T) {
 func TestOldWorkWaitsForItsNode(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		c := inMemory(t)
-		gone, a := c.join(t, "gone", queue.Keep, "k"), c.join(t, "a", queue.Keep, "other")
+		gone, a := c.join(t, "gone", kvregistry.MailKeep, "k"), c.join(t, "a", kvregistry.MailKeep, "other")
 		c.crash(gone)
 		c.forget("gone")
 		header := nats.Header{"Catga-Sent": {strconv.FormatInt(time.Now().Add(-73*time.Hour).UnixMilli(), 10)}, "Catga-Failures": {"80"}}
@@ -253,7 +253,7 @@ func TestOldWorkWaitsForItsNode(t *testing.T) {
 		if dead := c.dead(t, a); dead != nil {
 			t.Errorf("the dead letters are %q", dead)
 		}
-		c.join(t, "back", queue.Keep, "k")
+		c.join(t, "back", kvregistry.MailKeep, "k")
 		c.await(t, "patient", "back")
 	})
 }
@@ -261,7 +261,7 @@ func TestOldWorkWaitsForItsNode(t *testing.T) {
 func TestChosenMessageMovesSoonAfterAFullStream(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		c := inMemory(t)
-		a, gone := c.join(t, "a", queue.Keep, "k"), c.join(t, "gone", queue.Keep, "k")
+		a, gone := c.join(t, "a", kvregistry.MailKeep, "k"), c.join(t, "gone", kvregistry.MailKeep, "k")
 		c.crash(gone)
 		m := msgstore.Message{To: msgstore.Chosen("gone"), Kind: "k", ID: "x", Header: nats.Header{"Catga-Select": {"gone a"}}}
 		if err := a.Send(t.Context(), m); err != nil {

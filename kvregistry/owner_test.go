@@ -1,16 +1,16 @@
-package cluster_test
+package kvregistry_test
 
 import (
 	"fmt"
 	"slices"
 	"testing"
 
-	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/kvregistry"
 )
 
-func viewOfPods(n int) (v cluster.View) {
+func viewOfPods(n int) (v kvregistry.View) {
 	for i := range n {
-		v.Members = append(v.Members, cluster.Member{ID: fmt.Sprint("app-", i), State: cluster.Online})
+		v.Members = append(v.Members, kvregistry.Member{ID: fmt.Sprint("app-", i), State: kvregistry.Online})
 	}
 	return v
 }
@@ -38,13 +38,13 @@ func TestOwnerIsFairAndMovesFewKeys(t *testing.T) {
 
 func TestOwnerRanksCandidates(t *testing.T) {
 	group := []string{"scrape"}
-	v := cluster.View{Members: []cluster.Member{
-		{ID: "a", State: cluster.Online, Spreads: group},
-		{ID: "b", State: cluster.Online, Spreads: group, Unready: true},
-		{ID: "c", State: cluster.Online, Kinds: group},
-		{ID: "d", State: cluster.Online, Kinds: group, Unready: true},
-		{ID: "e", State: cluster.Leaving, Spreads: group},
-		{ID: "f", State: cluster.Online},
+	v := kvregistry.View{Members: []kvregistry.Member{
+		{ID: "a", State: kvregistry.Online, Spreads: group},
+		{ID: "b", State: kvregistry.Online, Spreads: group, Unready: true},
+		{ID: "c", State: kvregistry.Online, Kinds: group},
+		{ID: "d", State: kvregistry.Online, Kinds: group, Unready: true},
+		{ID: "e", State: kvregistry.Leaving, Spreads: group},
+		{ID: "f", State: kvregistry.Online},
 	}}
 	if allocs := testing.AllocsPerRun(100, func() { v.Owner("scrape", "key") }); allocs != 0 {
 		t.Errorf("Owner allocates %v times", allocs)
@@ -61,26 +61,26 @@ func TestOwnerRanksCandidates(t *testing.T) {
 
 func TestOwnersContinueWhereOwnerWouldGo(t *testing.T) {
 	v := viewOfPods(9)
-	v.Members[0].Unready, v.Members[4].Unready, v.Members[5].State = true, true, cluster.Leaving
+	v.Members[0].Unready, v.Members[4].Unready, v.Members[5].State = true, true, kvregistry.Leaving
 	for i := range 500 {
-		key, rest := fmt.Sprint("key-", i), cluster.View{Members: slices.Clone(v.Members)}
+		key, rest := fmt.Sprint("key-", i), kvregistry.View{Members: slices.Clone(v.Members)}
 		for got := range v.Owners("", key) {
 			if want, _ := rest.Owner("", key); got.ID != want.ID {
 				t.Fatalf("the next owner of %s is %s, want %s", key, got.ID, want.ID)
 			}
-			rest.Members = slices.DeleteFunc(rest.Members, func(m cluster.Member) bool { return m.ID == got.ID })
+			rest.Members = slices.DeleteFunc(rest.Members, func(m kvregistry.Member) bool { return m.ID == got.ID })
 		}
-		if len(rest.Members) != 1 || rest.Members[0].State != cluster.Leaving {
+		if len(rest.Members) != 1 || rest.Members[0].State != kvregistry.Leaving {
 			t.Fatalf("the owners of %s omit %v", key, rest.Members)
 		}
 	}
 }
 
 func ExampleView_Owners() {
-	var view cluster.View // In a service, this is node.View().
+	var view kvregistry.View // In a service, this is node.View().
 	for i, zone := range []string{"east", "east", "west", "west"} {
-		view.Members = append(view.Members, cluster.Member{
-			ID: fmt.Sprint("cache-", i), State: cluster.Online, Metadata: map[string]string{"zone": zone},
+		view.Members = append(view.Members, kvregistry.Member{
+			ID: fmt.Sprint("cache-", i), State: kvregistry.Online, Metadata: map[string]string{"zone": zone},
 		})
 	}
 	replicas := map[string]string{} // one in each zone

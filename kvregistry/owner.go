@@ -1,4 +1,4 @@
-package cluster
+package kvregistry
 
 import (
 	"iter"
@@ -11,19 +11,19 @@ import (
 // This file has no clock and does no I/O.
 
 // Owner returns the member that owns key, or false if there is no candidate. The candidates are the [Online] members
-// that take part in the [Spread] called group or handle the kind called group, or all Online members if group is empty.
+// that take part in the cluster.Spread called group or handle the kind called group, or all Online members if group is empty.
 // An Unready member is chosen only if no candidate is ready. Equal keys of different groups with the same candidates
 // have the same owner. Give the keys a prefix to place them independently.
 //
 // The keys of a Spread move only when their tasks do. If a member stops responding, that happens when it is declared
-// dead. If its Config.Ready fails, that happens only if another member stays ready. Owner ignores [Tasks.Assign].
+// dead. If its Config.Ready fails, that happens only if another member stays ready. Owner ignores Tasks.Assign.
 //
 // Owner uses rendezvous hashing, a form of consistent hashing: equal views give equal owners in every release, and a
 // member that comes or goes moves only its own keys. It does no I/O and allocates nothing, so it works while NATS is
 // down. Its cost is proportional to the number of members.
 //
-// Views differ briefly after a membership change, so two nodes can disagree. Use Owner for routing, with [To] or
-// Member.Endpoint, and Spread for mutual exclusion. It is unrelated to the ordered messages of [Key].
+// Views differ briefly after a membership change, so two nodes can disagree. Use Owner for routing, with cluster.To or
+// Member.Endpoint, and Spread for mutual exclusion. It is unrelated to the ordered messages of cluster.Key.
 func (v View) Owner(group, key string) (Member, bool) {
 	if first := v.findNextOwner(group, rendezvous.HashKey(key), preference{rank: topRank}); first.rank != notCandidate {
 		return v.Members[first.index], true
@@ -98,9 +98,15 @@ func rankCandidate(m *Member, group string) candidateRank {
 		return notCandidate
 	}
 	var condition offer.Condition
-	if m.State != Online || m.Unready { // Reading the offer copies it, which most members need not pay for.
-		condition = offer.Of(m).DescribeCondition(m.State == Online, m.Unready, group)
+	if m.State != Online {
+		condition.Stage = offer.Stopping // All of this work ends with the first stage.
 	}
+	if m.Unready {
+		condition.IsUnready = m.FailsCheck || !m.IsUnresponsive // A view that a test has made has only Unready.
+		condition.IsUnresponsive = m.IsUnresponsive
+		condition.KeepsTasks = slices.Contains(m.Kept, group)
+	}
+
 	rank := candidateRank(condition.Rank(work))
 	if rank != notCandidate && work == offer.Task {
 		rank += participantBonus
@@ -108,10 +114,8 @@ func rankCandidate(m *Member, group string) candidateRank {
 	return rank
 }
 
-// spreadOwners holds the sorted IDs of the members among which View.Owner divides the keys of a spread.
-type spreadOwners []string
-
-func listSpreadOwners(v View, spread string) (ids spreadOwners) {
+// ListSpreadOwners returns the sorted IDs of the members among which [View.Owner] divides the keys of a spread.
+func (v View) ListSpreadOwners(spread string) (ids []string) {
 	best := participantBonus + 1
 	for i := range v.Members {
 		rank := rankCandidate(&v.Members[i], spread)
@@ -123,18 +127,4 @@ func listSpreadOwners(v View, spread string) (ids spreadOwners) {
 		}
 	}
 	return ids
-}
-
-// isOwner reports whether View.Owner returns the given node. It stops at the first member that outweighs the node, so it weighs
-// about ln(n) of n members.
-func (ids spreadOwners) isOwner(node, key string) bool {
-	hash := rendezvous.HashKey(key)
-	own, isListed := hash.Weight(node), false
-	for _, id := range ids {
-		if weight := hash.Weight(id); weight > own || weight == own && id < node {
-			return false
-		}
-		isListed = isListed || id == node
-	}
-	return isListed
 }
