@@ -24,7 +24,7 @@ func TestGatherOmitsNodeThatHasBegunToLeave(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = errors.Join(r.Close(), registry.Close()) })
-			r.Handle("ask", func(context.Context, *routing.Msg) (routing.Raw, error) { return routing.Raw{}, nil }, routing.HandleOptions{})
+			r.Handle("ask", func(context.Context, *routing.Delivery) (routing.Raw, error) { return routing.Raw{}, nil }, routing.HandleOptions{})
 			if err := errors.Join(r.Open(ctx, registry), r.Prepare(ctx, "token-"+id)); err != nil {
 				t.Fatal(err)
 			}

@@ -19,7 +19,7 @@ func TestStatsWhileHandlersAreRegistered(t *testing.T) {
 		}
 	})
 	for i := range kinds {
-		r.Handle(fmt.Sprint("kind-", i), func(context.Context, *Msg) (Raw, error) { return Raw{}, nil }, HandleOptions{})
+		r.Handle(fmt.Sprint("kind-", i), func(context.Context, *Delivery) (Raw, error) { return Raw{}, nil }, HandleOptions{})
 	}
 	reader.Wait()
 }
