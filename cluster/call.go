@@ -20,7 +20,7 @@ import (
 // [ErrNotDelivered] or [ErrUnknown], together with the cause.
 func Call[Q Request[R], R any](ctx context.Context, n *Node, to One, q Q, opts ...CallOption) (R, error) {
 	var answer R
-	raw, err := n.encodeMessage(q)
+	raw, err := n.router.Encode(q)
 	if err != nil {
 		return answer, fmt.Errorf("cluster: call: %w", err)
 	}
@@ -49,7 +49,7 @@ func (n *Node) CallRaw(ctx context.Context, to One, r Raw, opts ...CallOption) (
 	if len(opts) > 0 {
 		o = buildCallOptions(opts)
 	}
-	ctx, endSend := n.beginSend(ctx, "call", r.Name)
+	ctx, endSend := n.parts.BeginSend(ctx, "call", r.Name)
 	answer, err := n.router.Call(ctx, to, r, o)
 	err = prefixError(err)
 	endSend(err)

@@ -94,7 +94,7 @@ func (n *Node) serviceIdentity(self Member) micro.ServiceIdentity {
 	metadata := map[string]string{}
 	maps.Copy(metadata, self.Metadata)
 	metadata[wire.ServiceIncarnation] = strconv.FormatUint(self.Incarnation, 10)
-	metadata[wire.ServiceToken] = n.registry.Load().Self().Token
+	metadata[wire.ServiceToken] = n.parts.Registry.Load().Self().Token
 	metadata[wire.ServiceState] = string(self.State)
 	if self.Endpoint != "" {
 		metadata[wire.ServiceEndpoint] = self.Endpoint

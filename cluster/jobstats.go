@@ -75,12 +75,7 @@ type JobIncident struct {
 }
 
 // JobStats returns the outcomes of jobs that this node has counted since [New], sorted by kind. It performs no I/O.
-func (n *Node) JobStats() []JobStats { return convertJobReports(n.jobMeter().Reports()) }
-
-func (n *Node) jobMeter() *jobmeter.Meter { return n.router.JobMeter() }
-
-// JobMeter returns the meter in which the node counts the outcomes of jobs.
-func (in nodeInternals) JobMeter() *jobmeter.Meter { return in.n.jobMeter() }
+func (n *Node) JobStats() []JobStats { return convertJobReports(n.router.JobMeter().Reports()) }
 
 func convertJobReports(reports map[string]jobmeter.Report) (all []JobStats) {
 	for _, kind := range slices.Sorted(maps.Keys(reports)) {

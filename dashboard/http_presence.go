@@ -7,8 +7,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/catga/catga-go/internal/inspect/directories"
-	"github.com/catga/catga-go/internal/link/presencelink"
-	"github.com/catga/catga-go/internal/nodelocal"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -34,7 +32,7 @@ func (i *Inspector) newDirectoryReader() directories.Reader {
 	return directories.Reader{
 		Conn:    i.node.Conn(),
 		Cluster: wire.Cluster(i.node.Cluster()),
-		Node:    nodelocal.Internals(i.node).(presencelink.Node),
+		View:    i.node.View(),
 	}
 }
 

@@ -95,7 +95,7 @@ func (r *run) warnOfDroppedFields(m cluster.Message) {
 
 // encodeInput returns the input of a later round, as a record holds it.
 func (s *store) encodeInput(m cluster.Message) (*jobrecord.Body, error) {
-	raw, err := s.sender().EncodeMessage(m)
+	raw, err := s.router.Encode(m)
 	if err != nil {
 		return nil, err
 	}

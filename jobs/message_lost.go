@@ -111,7 +111,7 @@ func (v *queueView) ReplaceMessage(ctx context.Context, j *record) error {
 	}
 	next, err := jobrecord.Apply(j, e, v.now())
 	if err == nil && next.IsActive() {
-		err = v.sender().SendPrepared(ctx, j.SpareMessage(j.Input, v.now()))
+		err = v.router.SendPrepared(ctx, j.SpareMessage(j.Input, v.now()))
 	}
 	if err != nil && !errors.Is(err, cluster.ErrDuplicate) {
 		return err

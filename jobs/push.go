@@ -59,7 +59,7 @@ func (s *store) newPush(name string, value any, opts []cluster.SendOption) (*pus
 	if len(name) > maxNameBytes {
 		return nil, errLongName
 	}
-	pushID, isUnique, err := s.sender().ParseID(opts)
+	pushID, isUnique, err := parseID(opts)
 	if err != nil {
 		return nil, outcome.Invalid(err)
 	}

@@ -7,8 +7,8 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrun"
 	"github.com/catga/catga-go/internal/job/jobstore"
-	"github.com/catga/catga-go/internal/link/joblink"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
 )
@@ -72,7 +72,7 @@ const touchDelay = 10 * time.Second
 
 // touchWhileHeld keeps the reconciler from taking a message for lost while a middleware blocks, until ctx is done.
 func (w *worker) touchWhileHeld(ctx context.Context, id string, p *passage) {
-	touch := jobrecord.Touch{Incarnation: joblink.RunOf(ctx).Origin().Incarnation}
+	touch := jobrecord.Touch{Incarnation: jobrun.RunOf(ctx).Origin().Incarnation}
 	ctx = jobstore.WithHolder(ctx, &jobstore.Holder{ID: id})
 	for again := true; again; again = natsio.Sleep(ctx, heartbeatInterval) {
 		if !p.inside.Load() {

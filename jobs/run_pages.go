@@ -8,8 +8,8 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrun"
 	"github.com/catga/catga-go/internal/job/jobstore"
-	"github.com/catga/catga-go/internal/link/joblink"
 	"github.com/catga/catga-go/internal/natsio"
 )
 
@@ -38,7 +38,7 @@ func (w *recordWriter) loadCheckpoints(ctx context.Context) (all jobrecord.Check
 // saveCheckpoints stores c, together with the deferred checkpoints. It ignores the cancellation of ctx, because the
 // effects have already happened and would be repeated.
 func (w *recordWriter) saveCheckpoints(ctx context.Context, c jobrecord.Checkpoints) error {
-	ctx, done := joblink.WaitForNATS(context.WithoutCancel(ctx))
+	ctx, done := jobrun.WaitForNATS(context.WithoutCancel(ctx))
 	defer done()
 	if err := w.lockUnlessDone(ctx); err != nil {
 		return err

@@ -9,8 +9,8 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrun"
 	"github.com/catga/catga-go/internal/job/jobstore"
-	"github.com/catga/catga-go/internal/link/joblink"
 )
 
 // This file is the handler's side of a series. See start_series.go for the invariants.
@@ -18,7 +18,7 @@ import (
 // takeTurn makes the run the current one of its series, and returns the body that replaces its own, if any. It suspends
 // the run while its predecessor has not stopped, and cancels it if it is not in the pointer and another run covers it.
 func (r *run) takeTurn(ctx context.Context) (*jobrecord.Body, error) {
-	ctx, done := joblink.WaitForNATS(ctx)
+	ctx, done := jobrun.WaitForNATS(ctx)
 	defer done()
 	if err := r.writer.claimJob(ctx); err != nil {
 		return nil, err

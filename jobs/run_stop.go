@@ -10,7 +10,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
-	"github.com/catga/catga-go/internal/link/joblink"
+	"github.com/catga/catga-go/internal/job/jobrun"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
 )
@@ -81,7 +81,7 @@ func (r *run) awaitDescendants(ctx context.Context) error {
 	if !r.loaded.Notes.CancelChildren {
 		return nil
 	}
-	ctx, done := joblink.WaitForNATS(ctx)
+	ctx, done := jobrun.WaitForNATS(ctx)
 	defer done()
 	for {
 		busy, err := r.cancelDescendants(ctx, r.writer.currentRecord(), r.checkpoints.listAllChildren())

@@ -16,12 +16,12 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
-	"github.com/catga/catga-go/internal/link/joblink"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing"
 )
 
 const (
@@ -106,7 +106,7 @@ func newStartRequest(id string, to cluster.Target, m cluster.Message, opts []clu
 		return nil, outcome.Invalid(errors.New("the message is nil"))
 	}
 	// The record and the digest copy these, so what the send would refuse for its length is refused first.
-	key := orderingKey(to)
+	key := routing.KeyOf(to)
 	if size := len(id) + len(key); size > maxIDBytes {
 		return nil, fmt.Errorf("%w: the ID and the key have %d bytes, and the limit is %d", cluster.ErrTooLarge, size, maxIDBytes)
 	}
@@ -203,7 +203,7 @@ func (s *store) prepareStart(ctx context.Context, req *startRequest) (*preparedS
 		}
 		parent.adoptChild(&e)
 	}
-	sending, m, endSend, err := s.sender().PrepareSend(ctx, req.to, req.message, append(slices.Clip(req.opts), cluster.ID(e.ID)))
+	sending, m, endSend, err := s.prepareSend(ctx, req.to, req.message, append(slices.Clip(req.opts), cluster.ID(e.ID)))
 	if err == nil {
 		return &preparedStart{ctx: sending, event: s.withMessage(e, m), message: m, parent: parent, endSend: endSend}, nil
 	}
@@ -275,7 +275,7 @@ func (s *store) createAndSend(ctx context.Context, e jobrecord.Start, m jobrecor
 		}
 		j.Stamp(&m)
 		j.ShortenDelay(&m, s.now())
-		return s.settleSend(ctx, j, s.sender().SendPrepared(ctx, m))
+		return s.settleSend(ctx, j, s.router.SendPrepared(ctx, m))
 	}
 }
 
@@ -350,14 +350,6 @@ func (s *store) withdrawJob(ctx context.Context, j record, refusal error) (recor
 		//nolint:errorlint // the job stays, so the error must not match ErrNotDelivered
 		return j, fmt.Errorf("%w: the job is stored, but its message is not yet (%v): %w", cluster.ErrUnknown, refusal, err)
 	}
-}
-
-// orderingKey returns the key of a [cluster.Key], and "" for other targets.
-func orderingKey(to cluster.Target) string {
-	if keyed, ok := to.(joblink.KeyTarget); ok {
-		return keyed.OrderingKey()
-	}
-	return ""
 }
 
 // digestMessage returns a short hash of a message and its key, or "" if the message has no JSON encoding. It does not

@@ -183,7 +183,7 @@ func (b *batch) createAndSendAll(ctx context.Context, starts []*batchedStart) {
 			messages = append(messages, s.message)
 		}
 	}
-	for n, err := range b.sender().SendAllPrepared(ctx, messages) {
+	for n, err := range b.router.SendAllPrepared(ctx, messages) {
 		created[n].sendErr = err
 	}
 }

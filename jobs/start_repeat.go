@@ -145,7 +145,7 @@ func (s *store) resendFirstMessage(ctx context.Context, j *record, input jobreco
 	if s.hasForgottenMessage(ctx, j, input) {
 		return cluster.ErrDuplicate
 	}
-	return s.sender().SendPrepared(ctx, j.FirstMessage(input, s.now()))
+	return s.router.SendPrepared(ctx, j.FirstMessage(input, s.now()))
 }
 
 // RepeatFirstMessage sends the message that a record has kept, unless the job has it already.
@@ -163,7 +163,7 @@ func (s *store) sendAnotherMessage(ctx context.Context, j *record, message func(
 	if err != nil || !c.After.IsUntouched() && !c.After.Lost {
 		return err
 	}
-	return outcome.Ignore(s.sender().SendPrepared(ctx, message(&c.After)), cluster.ErrDuplicate)
+	return outcome.Ignore(s.router.SendPrepared(ctx, message(&c.After)), cluster.ErrDuplicate)
 }
 
 // restartLostJob gives a message to a job that has failed for the lack of one.

@@ -156,7 +156,7 @@ func (s *store) startRun(ctx context.Context, job *packedJob) error {
 		return jobrecord.ErrExists
 	}
 	return s.admitRun(ctx, job, func() error {
-		if err := outcome.Ignore(s.sender().SendPrepared(ctx, job.firstMessage()), cluster.ErrDuplicate); err != nil {
+		if err := outcome.Ignore(s.router.SendPrepared(ctx, job.firstMessage()), cluster.ErrDuplicate); err != nil {
 			return err
 		}
 		return withOutcome(outcome.Unknown, s.enterRun(ctx, job, p))

@@ -7,12 +7,12 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/core"
 	"github.com/catga/catga-go/internal/encoding/exactjson"
-	"github.com/catga/catga-go/internal/link/presencelink"
 )
 
 // roster has the members with the directory by ID.
-type roster map[string]presencelink.Member
+type roster map[string]core.Owner
 
 // peer is another member that has the directory.
 type peer[T any] struct {
@@ -88,7 +88,7 @@ func (d *Directory[T]) applyMembers(ctx context.Context, members roster) {
 	d.checkSynced()
 }
 
-func (d *Directory[T]) startPeer(ctx context.Context, m presencelink.Member) *peer[T] {
+func (d *Directory[T]) startPeer(ctx context.Context, m core.Owner) *peer[T] {
 	ctx, stop := context.WithCancel(ctx)
 	p := &peer[T]{
 		replica:     newReplica(d.table, m.ID),

@@ -10,7 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/link/presencelink"
+	"github.com/catga/catga-go/internal/core"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
 )
@@ -26,7 +26,7 @@ type link[T any] struct {
 	stopServing   context.CancelFunc // nil unless a member has called Open
 }
 
-var _ presencelink.Directory = (*link[int])(nil)
+var _ core.Directory = (*link[int])(nil)
 
 func (l *link[T]) Open(ctx context.Context, isMember bool) error {
 	if limit := l.nc.MaxPayload(); limit < minPayload {
@@ -104,7 +104,7 @@ func (l *link[T]) Close() {
 	l.tasks.Wait()
 }
 
-func (l *link[T]) SetMembers(members []presencelink.Member) {
+func (l *link[T]) SetMembers(members []core.Owner) {
 	byID := make(roster, len(members))
 	for _, m := range members {
 		byID[m.ID] = m
@@ -120,15 +120,15 @@ func (l *link[T]) CountEntries() int {
 	return len(l.own.items)
 }
 
-func (l *link[T]) Versions() map[string]presencelink.Version {
+func (l *link[T]) Versions() map[string]core.Version {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 
-	versions := map[string]presencelink.Version{
+	versions := map[string]core.Version{
 		l.own.node: {Seq: l.journal.seq, IsComplete: l.isSynced, IsUnready: l.own.isUnready},
 	}
 	for id, p := range l.peers {
-		versions[id] = presencelink.Version{Seq: p.seq, IsComplete: p.wasHeard && p.isComplete(), IsUnready: p.isUnready}
+		versions[id] = core.Version{Seq: p.seq, IsComplete: p.wasHeard && p.isComplete(), IsUnready: p.isUnready}
 	}
 	return versions
 }

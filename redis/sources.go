@@ -11,7 +11,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/nodelocal"
+	"github.com/catga/catga-go/internal/core"
 	"github.com/catga/catga-go/internal/risk"
 )
 
@@ -37,7 +37,7 @@ type source struct {
 // Each origin is advertised as a lock. Its holder lists the locks after acquiring it, so of two origins, at least the
 // later one sees the other.
 func registerSource(n *cluster.Node, operation, name, origin, warning string) source {
-	all := nodelocal.Get(n, func() *nodeSources { return &nodeSources{} })
+	all := core.Get(n, func() *nodeSources { return &nodeSources{} })
 	s := source{node: n, all: all, prefix: lockName("source."+operation, name) + "."}
 	lock := fmt.Sprintf("%s%08x", s.prefix, crc32.ChecksumIEEE([]byte(origin)))
 	cluster.Lead(n, lock, func(ctx context.Context, _ cluster.Term) error {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 
 	"github.com/catga/catga-go/internal/encoding/codec"
 	"github.com/catga/catga-go/internal/encoding/exactjson"
@@ -30,8 +31,23 @@ var JSON Codec = codec.JSON{}
 // them, and implementations of encoding.BinaryMarshaler and encoding.BinaryUnmarshaler.
 var Bytes Codec = codec.Bytes{}
 
-// Encode encodes v with Config.Codec as a message of the given kind.
-func (r *Router) Encode(kind string, v any) (Raw, error) { return r.encodeWith(r.cfg.Codec, kind, v) }
+// Encode encodes m with Config.Codec. A Raw passes through unchanged.
+func (r *Router) Encode(m interface{ Kind() string }) (Raw, error) {
+	if v := reflect.ValueOf(m); !v.IsValid() || v.Kind() == reflect.Pointer && v.IsNil() {
+		return Raw{}, invalidInput(errors.New("the message is nil"))
+	}
+	switch raw := m.(type) {
+	case Raw:
+		return raw, nil
+	case *Raw:
+		return *raw, nil
+	}
+	raw, err := r.encodeWith(r.cfg.Codec, m.Kind(), m)
+	if err != nil {
+		return Raw{}, outcome.NotDelivered(err)
+	}
+	return raw, nil
+}
 
 // EncodeAnswer encodes v as the reply to request. A JSON request always gets a JSON reply, because the caller may not
 // have any other codec.

@@ -42,7 +42,7 @@ func TestCodecsRoundTrip(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := router(t, c.own)
-			raw, err := r.Encode("k", c.in)
+			raw, err := r.encodeWith(r.cfg.Codec, "k", c.in)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -91,10 +91,10 @@ func TestBodyThatCannotBeDecoded(t *testing.T) {
 			t.Errorf("%+v: %v", c.raw, err)
 		}
 	}
-	if _, err := router(t, nil).Encode("k", make(chan int)); err == nil || !strings.Contains(err.Error(), "encode k as application/json") {
+	if _, err := router(t, nil).encodeWith(JSON, "k", make(chan int)); err == nil || !strings.Contains(err.Error(), "encode k as application/json") {
 		t.Error(err)
 	}
-	if _, err := router(t, Bytes).Encode("k", 7); err == nil {
+	if _, err := router(t, Bytes).encodeWith(Bytes, "k", 7); err == nil {
 		t.Error("Bytes encoded an int")
 	}
 }

@@ -12,6 +12,9 @@ import (
 // failure uses up an attempt like any other. RetryAfter(d, nil) is nil.
 func RetryAfter(d time.Duration, err error) error { return handler.RetryAfter(d, err) }
 
+// RetryDelayOf returns the delay of an error that wraps a result of [RetryAfter].
+func RetryDelayOf(err error) (delay time.Duration, ok bool) { return handler.RetryDelayOf(err) }
+
 // invalidInput returns the error for a message that can never be sent as it is.
 func invalidInput(reason error) error { return outcome.NotDelivered(outcome.Invalid(reason)) }
 

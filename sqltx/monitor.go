@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/catga/catga-go/internal/core"
 	"github.com/catga/catga-go/internal/inspect/vitals"
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/nodelocal"
 	"github.com/catga/catga-go/internal/risk"
 )
 
@@ -38,7 +38,7 @@ func (db *DB) startMonitor(table outboxTable) *monitor {
 	if other, started := db.monitored.LoadOrStore(table, m); started {
 		return other.(*monitor)
 	}
-	nodelocal.Get(db.node, vitals.NewOutboxes).Add(m.report)
+	core.Of(db.node).Outboxes.Add(m.report)
 
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {

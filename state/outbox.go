@@ -11,14 +11,13 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/inspect/vitals"
+	"github.com/catga/catga-go/internal/core"
 	"github.com/catga/catga-go/internal/job/packedjob"
-	"github.com/catga/catga-go/internal/link/testhook"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
-	"github.com/catga/catga-go/internal/nodelocal"
 	"github.com/catga/catga-go/internal/shutdown"
+	"github.com/catga/catga-go/internal/testhook"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -49,8 +48,8 @@ func (s signal) notify() {
 func startOutbox(n *cluster.Node, b *bucket, store string) *outbox {
 	o := &outbox{bucket: b, node: n, store: store, committed: make(signal, 1)}
 	o.relay = &relay{bucket: b, node: n, store: store, unsendable: map[uint64]time.Time{}}
-	nodelocal.AddService(n, o.run)
-	nodelocal.AddFinalTask(n, func(ctx context.Context) {
+	core.Of(n).Services.Add(o.run)
+	core.Of(n).FinalTasks.Add(func(ctx context.Context) {
 		if o.owesLastRound.Load() {
 			o.relayIfVacant(ctx)
 		}
@@ -81,7 +80,7 @@ func (o *outbox) run(ctx context.Context) {
 		return
 	}
 	o.isUsed.Store(true)
-	nodelocal.Get(o.node, vitals.NewOutboxes).Add(o.relay.report)
+	core.Of(o.node).Outboxes.Add(o.relay.report)
 
 	for ctx.Err() == nil {
 		if o.checkPermissions(ctx) == nil { // A node that may only read must not win the election.

@@ -13,9 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/core"
 	"github.com/catga/catga-go/internal/inspect/directories"
-	"github.com/catga/catga-go/internal/link/presencelink"
-	"github.com/catga/catga-go/internal/nodelocal"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/presence"
 )
@@ -84,17 +83,13 @@ In JSON, an entry has key, value, node, id and unready. --watch prints one objec
 	return c
 }
 
-func getPresenceLink(n *cluster.Node) presencelink.Node {
-	return nodelocal.Internals(n).(presencelink.Node)
-}
-
 func directoryCompletions(_ context.Context, n *cluster.Node) []string {
-	return slices.Sorted(maps.Keys(getPresenceLink(n).ListOwners()))
+	return slices.Sorted(maps.Keys(core.ListOwners(n.View())))
 }
 
 func (t *target) listDirectories(c *cobra.Command) error {
 	return t.withObserver(c.Context(), func(n *cluster.Node) error {
-		reader := directories.Reader{Conn: n.Conn(), Cluster: wire.Cluster(n.Cluster()), Node: getPresenceLink(n), Timeout: t.timeout}
+		reader := directories.Reader{Conn: n.Conn(), Cluster: wire.Cluster(n.Cluster()), View: n.View(), Timeout: t.timeout}
 		all, err := reader.List(c.Context())
 		if err := cmp.Or(c.Context().Err(), err); err != nil {
 			return err
@@ -129,13 +124,13 @@ func (t *target) awaitEntries(ctx context.Context, d *rawDirectory) error {
 }
 
 // readOwnerVersions returns the state of the observer's copy for each member that has the directory.
-func readOwnerVersions(n *cluster.Node, name string) map[string]presencelink.Version {
-	versions := getPresenceLink(n).Directories()[name].Versions()
+func readOwnerVersions(n *cluster.Node, name string) map[string]core.Version {
+	versions := core.Of(n).Directories.All()[name].Versions()
 	delete(versions, n.ID())
 	return versions
 }
 
-func warnOfMissingEntries(c *cobra.Command, owners map[string]presencelink.Version) {
+func warnOfMissingEntries(c *cobra.Command, owners map[string]core.Version) {
 	for _, node := range slices.Sorted(maps.Keys(owners)) {
 		if !owners[node].IsComplete {
 			fmt.Fprintf(c.ErrOrStderr(), "catga: some entries of %s may be missing, because it has not sent them\n", sanitize(node))

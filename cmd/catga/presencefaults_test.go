@@ -13,7 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/link/presencelink"
+	"github.com/catga/catga-go/internal/core"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/presence"
 )
@@ -54,12 +54,12 @@ func TestPresenceNamesAHungMember(t *testing.T) {
 }
 
 // idleDirectory is advertised, but leaves its subject to the test.
-type idleDirectory struct{ presencelink.Directory }
+type idleDirectory struct{ core.Directory }
 
 func (idleDirectory) Open(context.Context, bool) error { return nil }
 func (idleDirectory) Start(context.Context)            {}
 func (idleDirectory) Close()                           {}
-func (idleDirectory) SetMembers([]presencelink.Member) {}
+func (idleDirectory) SetMembers([]core.Owner)          {}
 
 // A script must not take a part of a healthy member's entries for all of them.
 func TestPresenceFailsIfEntriesAreStillArriving(t *testing.T) {
@@ -83,7 +83,7 @@ func TestPresenceFailsIfEntriesAreStillArriving(t *testing.T) {
 		time.Sleep(100 * time.Millisecond) // The snapshot progresses, but outlasts the command.
 		_ = m.Respond(fmt.Appendf(nil, `{"incarnation":%d,"seq":1000000%s}`, n.Self().Incarnation, page))
 	})
-	if err := errors.Join(err, getPresenceLink(n).AddDirectory("users", idleDirectory{}), n.Join(t.Context())); err != nil {
+	if err := errors.Join(err, core.Of(n).Directories.Add("users", idleDirectory{}), n.Join(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 

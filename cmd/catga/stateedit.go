@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/internal/inspect/statestores"
-	"github.com/catga/catga-go/internal/link/statelink"
 )
 
 // maxLifetime is the limit of state.TTL.
@@ -100,9 +99,9 @@ func (e *keyEdit) run(t *target, c *cobra.Command, store, key string) error {
 			}
 		}
 
-		err := s.Edit(c.Context(), []string{key}, func(old []statestores.Entry, now time.Time) ([]*statelink.Change, error) {
+		err := s.Edit(c.Context(), []string{key}, func(old []statestores.Entry, now time.Time) ([]*statestores.Change, error) {
 			change, err := e.planChange(old[0], now)
-			return []*statelink.Change{change}, err
+			return []*statestores.Change{change}, err
 		})
 		return wrapKeyError(store, key, err)
 	})
@@ -111,7 +110,7 @@ func (e *keyEdit) run(t *target, c *cobra.Command, store, key string) error {
 // confirmChange shows the current value, and makes the edit conditional on it, because the answer applies to no other.
 func (e *keyEdit) confirmChange(c *cobra.Command, s openedStore, key string) error {
 	var current statestores.Entry
-	err := s.Edit(c.Context(), []string{key}, func(old []statestores.Entry, now time.Time) ([]*statelink.Change, error) {
+	err := s.Edit(c.Context(), []string{key}, func(old []statestores.Entry, now time.Time) ([]*statestores.Change, error) {
 		current = old[0]
 		_, err := e.planChange(current, now)
 		return nil, err
@@ -131,7 +130,7 @@ func (e *keyEdit) confirmChange(c *cobra.Command, s openedStore, key string) err
 	return confirm(c, fmt.Sprintf("Replace the value %s of %.200q in %s?", value, key, s))
 }
 
-func (e *keyEdit) planChange(old statestores.Entry, now time.Time) (*statelink.Change, error) {
+func (e *keyEdit) planChange(old statestores.Entry, now time.Time) (*statestores.Change, error) {
 	switch {
 	case e.value == nil && old.Revision == 0:
 		return nil, statestores.ErrNoKey
@@ -139,11 +138,11 @@ func (e *keyEdit) planChange(old statestores.Entry, now time.Time) (*statelink.C
 		return nil, fmt.Errorf("the key has %s, but %s was expected, so nothing was changed: read it again",
 			describeRevision(old.Revision), describeRevision(*e.revision))
 	case e.value == nil, e.isPermanent:
-		return &statelink.Change{Value: e.value}, nil
+		return &statestores.Change{Value: e.value}, nil
 	case e.ttl > 0:
-		return &statelink.Change{Value: e.value, Expires: now.Add(e.ttl)}, nil
+		return &statestores.Change{Value: e.value, Expires: now.Add(e.ttl)}, nil
 	}
-	return &statelink.Change{Value: e.value, Expires: old.Expires}, nil
+	return &statestores.Change{Value: e.value, Expires: old.Expires}, nil
 }
 
 func describeRevision(revision uint64) string {

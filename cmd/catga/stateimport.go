@@ -15,7 +15,6 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/inspect/statestores"
-	"github.com/catga/catga-go/internal/link/statelink"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/read"
 )
@@ -176,7 +175,7 @@ func (c importCounts) total() int { return c.Imported + c.Unchanged + c.Expired 
 
 // importer writes records to a store. It is safe for concurrent use.
 type importer struct {
-	store     statelink.Store
+	store     statestores.Editor
 	overwrite bool
 
 	mu     sync.Mutex
@@ -208,7 +207,7 @@ func (im *importer) importBatch(ctx context.Context, batch []record) error {
 	}
 
 	var counts importCounts
-	err := im.store.Edit(ctx, keys, func(old []statestores.Entry, now time.Time) (changes []*statelink.Change, _ error) {
+	err := im.store.Edit(ctx, keys, func(old []statestores.Entry, now time.Time) (changes []*statestores.Change, _ error) {
 		changes, counts = planImport(batch, old, now, im.overwrite)
 		return changes, nil
 	})
@@ -226,9 +225,9 @@ func (im *importer) importBatch(ctx context.Context, batch []record) error {
 }
 
 // planImport decides which records to write, given the current entries of their keys.
-func planImport(batch []record, old []statestores.Entry, now time.Time, overwrite bool) ([]*statelink.Change, importCounts) {
+func planImport(batch []record, old []statestores.Entry, now time.Time, overwrite bool) ([]*statestores.Change, importCounts) {
 	var counts importCounts
-	changes := make([]*statelink.Change, len(batch))
+	changes := make([]*statestores.Change, len(batch))
 	for i, r := range batch {
 		exists := old[i].Revision != 0
 		isExpired := !r.expires.IsZero() && !r.expires.After(now)
@@ -244,7 +243,7 @@ func planImport(batch []record, old []statestores.Entry, now time.Time, overwrit
 			counts.keptKey = cmp.Or(counts.keptKey, r.key)
 		default:
 			counts.Imported++
-			changes[i] = &statelink.Change{Value: r.value, Expires: r.expires}
+			changes[i] = &statestores.Change{Value: r.value, Expires: r.expires}
 		}
 	}
 	return changes, counts

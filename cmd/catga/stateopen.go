@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/core"
 	"github.com/catga/catga-go/internal/inspect/statestores"
-	"github.com/catga/catga-go/internal/link/statelink"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/state"
@@ -17,7 +17,7 @@ import (
 
 // openedStore is a state store that a command has opened.
 type openedStore struct {
-	statelink.Store
+	statestores.Editor
 	name string
 	node *cluster.Node
 }
@@ -35,12 +35,13 @@ func (t *target) withStore(ctx context.Context, name string, create bool, do fun
 
 	err := t.withObserver(ctx, func(n *cluster.Node) error {
 		s := openedStore{name: name, node: n}
-		err := openStore(ctx, n, name, &s.Store)
+		var err error
+		s.Editor, err = openStore(ctx, n, name)
 		if errors.Is(err, statestores.ErrNoStore) && create {
 			if err := createStore(ctx, n, name); err != nil {
 				return err
 			}
-			err = openStore(ctx, n, name, &s.Store)
+			s.Editor, err = openStore(ctx, n, name)
 		}
 		if err != nil {
 			return err
@@ -55,12 +56,14 @@ func (t *target) withStore(ctx context.Context, name string, create bool, do fun
 	return err
 }
 
-func openStore(ctx context.Context, n *cluster.Node, name string, store *statelink.Store) error {
-	_, err := state.Open[struct{}](statelink.WithReceiver(ctx, store), n, name)
+func openStore(ctx context.Context, n *cluster.Node, name string) (statestores.Editor, error) {
+	editors := map[string]statestores.Editor{}
+	core.Of(n).Editors = editors
+	_, err := state.Open[struct{}](ctx, n, name)
 	if errors.Is(err, cluster.ErrMissing) {
-		return fmt.Errorf("open state store %s: %w", name, statestores.ErrNoStore)
+		return nil, fmt.Errorf("open state store %s: %w", name, statestores.ErrNoStore)
 	}
-	return err
+	return editors[name], err
 }
 
 // createStore needs a node of its own, because the observer may create no stream.
@@ -71,7 +74,8 @@ func createStore(ctx context.Context, observer *cluster.Node, name string) error
 	}
 	defer func() { _ = n.Close() }()
 
-	return openStore(ctx, n, name, new(statelink.Store))
+	_, err = openStore(ctx, n, name)
+	return err
 }
 
 // storeAndKeyArgs accepts count arguments that begin with a store and a key. Unlike noEmptyArgs, it allows a key of spaces.

@@ -9,9 +9,8 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/capacity"
+	"github.com/catga/catga-go/internal/core"
 	"github.com/catga/catga-go/internal/inspect/overview"
-	"github.com/catga/catga-go/internal/link/presencelink"
-	"github.com/catga/catga-go/internal/nodelocal"
 )
 
 // This file has no clock and does no I/O.
@@ -232,7 +231,7 @@ func (r reading) addStorage(c capacity.Report, o cluster.Overview) {
 }
 
 func (r reading) addDirectories(node *cluster.Node) {
-	directories := nodelocal.Internals(node).(presencelink.Node).Directories()
+	directories := core.Of(node).Directories.All()
 	for _, name := range slices.Sorted(maps.Keys(directories)) {
 		r.add("catga.presence.entries", float64(directories[name].CountEntries()), "directory", name)
 	}

@@ -33,7 +33,7 @@ func TestNothingGlobal(t *testing.T) {
 	found := mutableVariables(linkedCode(t))
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		if globals[name] == "" {
-			t.Errorf("the variable %s %s: make it a constant, a field, or a value of internal/nodelocal", name, found[name])
+			t.Errorf("the variable %s %s: make it a constant, a field, or a value of internal/core", name, found[name])
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(globals)) {

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/catga/catga-go/internal/link/joblink"
+	"github.com/catga/catga-go/internal/job/jobrun"
 	"github.com/catga/catga-go/internal/outcome"
 )
 
@@ -43,7 +43,7 @@ func TestFailureAfterTheTimeLimitNamesIt(t *testing.T) {
 				if !c.isInTime {
 					<-ctx.Done()
 				}
-				return joblink.RunOf(ctx).ExplainTimeout(c.err) // A job does this before it stores the error.
+				return jobrun.RunOf(ctx).ExplainTimeout(c.err) // A job does this before it stores the error.
 			})
 			got := strings.Count(err.Error(), "time limit of 1m0s, so raise cluster.TimeLimit")
 			if got != c.want || !errors.Is(err, c.err) {
@@ -54,9 +54,9 @@ func TestFailureAfterTheTimeLimitNamesIt(t *testing.T) {
 }
 
 func TestCallerIdentifiesTheMessageAndItsDelivery(t *testing.T) {
-	identify := func(m Message) (c *joblink.Caller) {
+	identify := func(m Message) (c *jobrun.Caller) {
 		_ = runOnce(t, m, 0, func(ctx context.Context) error {
-			c = joblink.RunOf(ctx).Caller()
+			c = jobrun.RunOf(ctx).Caller()
 			return nil
 		})
 		return c

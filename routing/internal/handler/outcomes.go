@@ -20,10 +20,10 @@ func (r *Runner) CountActive() (handlers, outcomes int) {
 // CountLostOutcomes returns how many runs of jobs have had to be repeated because their outcome was not stored.
 func (r *Runner) CountLostOutcomes() int { return int(r.activity.lostOutcomes.Load()) }
 
-// BeginOutcome implements joblink.Run.
+// BeginOutcome implements jobrun.Run.
 func (s *runContext) BeginOutcome() { s.runner.activity.outcomes.Add(1) }
 
-// EndOutcome implements joblink.Run.
+// EndOutcome implements jobrun.Run.
 func (s *runContext) EndOutcome(isLost bool) {
 	if isLost {
 		s.runner.activity.lostOutcomes.Add(1)

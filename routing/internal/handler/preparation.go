@@ -13,7 +13,7 @@ import (
 
 const preparationPollInterval = 2 * time.Millisecond
 
-// BeginPreparation implements joblink.Run.
+// BeginPreparation implements jobrun.Run.
 func (s *runContext) BeginPreparation() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -24,7 +24,7 @@ func (s *runContext) BeginPreparation() {
 	}
 }
 
-// EndPreparation implements joblink.Run.
+// EndPreparation implements jobrun.Run.
 func (s *runContext) EndPreparation() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

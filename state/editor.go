@@ -7,22 +7,21 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/inspect/statestores"
-	"github.com/catga/catga-go/internal/link/statelink"
 	"github.com/catga/catga-go/internal/natsio/read"
 )
 
-// linkedStore implements statelink.Store for the catga command.
-type linkedStore struct{ *bucket }
+// editor implements statestores.Editor for the catga command.
+type editor struct{ *bucket }
 
-// newLinkedStore lifts NoProvision, which the command sets only so that it creates no stream by mistake.
-func newLinkedStore(b *bucket) linkedStore {
+// newEditor lifts NoProvision, which the command sets only so that it creates no stream by mistake.
+func newEditor(b *bucket) editor {
 	b.noProvision = false
 	b.headroom.NoProvision = false
-	return linkedStore{b}
+	return editor{b}
 }
 
-func (s linkedStore) Snapshot(ctx context.Context, prefix string) ([]statestores.Entry, error) {
-	latest, err := s.readPrefix(ctx, prefix)
+func (e editor) Snapshot(ctx context.Context, prefix string) ([]statestores.Entry, error) {
+	latest, err := e.readPrefix(ctx, prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -30,26 +29,26 @@ func (s linkedStore) Snapshot(ctx context.Context, prefix string) ([]statestores
 	entries := make([]statestores.Entry, 0, len(latest))
 	for _, m := range latest {
 		if !m.IsAbsent() {
-			entries = append(entries, statestores.NewEntry(s.name, m))
+			entries = append(entries, statestores.NewEntry(e.name, m))
 		}
 	}
 	return entries, nil
 }
 
-func (s linkedStore) Edit(ctx context.Context, keys []string, plan statelink.Plan) error {
-	subjects, set, err := s.checkTransaction(keys, nil)
+func (e editor) Edit(ctx context.Context, keys []string, plan statestores.Plan) error {
+	subjects, set, err := e.checkTransaction(keys, nil)
 	if err != nil {
 		return err
 	}
 
-	return s.transact(ctx, subjects, set.needsFor(len(keys)), func(old []read.Message) ([]*nats.Msg, error) {
-		return s.planChanges(ctx, old, plan)
+	return e.transact(ctx, subjects, set.needsFor(len(keys)), func(old []read.Message) ([]*nats.Msg, error) {
+		return e.planChanges(ctx, old, plan)
 	})
 }
 
 // planChanges calls plan, and returns for each key the message that replaces the old one, or nil.
-func (s linkedStore) planChanges(ctx context.Context, old []read.Message, plan statelink.Plan) ([]*nats.Msg, error) {
-	info, err := s.readRecentInfo(ctx)
+func (e editor) planChanges(ctx context.Context, old []read.Message, plan statestores.Plan) ([]*nats.Msg, error) {
+	info, err := e.readRecentInfo(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +56,7 @@ func (s linkedStore) planChanges(ctx context.Context, old []read.Message, plan s
 	entries := make([]statestores.Entry, len(old))
 	for i, m := range old {
 		if !m.IsAbsent() {
-			entries[i] = statestores.NewEntry(s.name, m)
+			entries[i] = statestores.NewEntry(e.name, m)
 		}
 	}
 	now := info.latestServerTime()
@@ -76,10 +75,10 @@ func (s linkedStore) planChanges(ctx context.Context, old []read.Message, plan s
 		if !change.Expires.IsZero() {
 			ttl = max(change.Expires.Sub(now), time.Nanosecond) // A TTL of 0 would make the value permanent.
 		}
-		writes[i] = s.newEntry(old[i], change.Value, lastWriter(old[i].Header), ttl)
+		writes[i] = e.newEntry(old[i], change.Value, lastWriter(old[i].Header), ttl)
 
 		if ttl > 0 { // The TTL was not known when the transaction began.
-			if _, err := s.prepareFor(ctx, needs{ttl: ttl}, writes[i]); err != nil {
+			if _, err := e.prepareFor(ctx, needs{ttl: ttl}, writes[i]); err != nil {
 				return nil, err
 			}
 		}

@@ -1,6 +1,6 @@
-// Package joblink is what packages jobs, cluster and routing know about each other, beyond the public APIs that lie
-// between them. What happens to a message outside of its handler goes through jobstore.Reporter.
-package joblink
+// Package jobrun is the contract between a job and the delivery that runs its handler. What happens to a message outside
+// of its handler goes through jobstore.Reporter.
+package jobrun
 
 import (
 	"context"
