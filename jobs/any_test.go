@@ -178,7 +178,7 @@ func TestUnreceivedValuesAreReported(t *testing.T) {
 		if err := jobs.Push(ctx, n, "x", "item", 4, cluster.After(time.Hour)); cluster.HTTPStatus(err) != 400 {
 			t.Errorf("a push with a delay returns %v", err)
 		}
-		time.Sleep(5 * time.Second)
+		time.Sleep(10 * time.Minute) // The first value uses up the retries.
 		is(t, n, "x", "done 1 [2]")
 		wantInTimeline(t, n, "x", "dropped item a value was skipped")
 		wantInTimeline(t, n, "x", "received push item; received signal checkout; dropped item the job has not received the last 1 of 3 values")

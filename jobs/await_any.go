@@ -40,8 +40,11 @@ const (
 func OnSignal(name string, value any) Case { return Case{sourceSignal, name, value} }
 
 // OnPush is the case that the queue with the given name has a value: see [Push]. If the case wins, its oldest value is
-// removed and decoded into the pointer value, which may be nil. A value of the wrong type is skipped, and the job's
-// timeline and a warning say so.
+// removed and decoded into the pointer value, which may be nil.
+//
+// A value that cannot be decoded fails the attempt, because a worker with newer code may be able to receive it. After the
+// last retry, it becomes a dead letter of the job's kind, and the job continues with the next value and new attempts.
+// Replaying that dead letter pushes the value again, as long as the job has not ended.
 //
 // If the wait also lists a signal, it first receives the values that were pushed before that signal was sent.
 func OnPush(name string, value any) Case { return Case{sourcePush, name, value} }

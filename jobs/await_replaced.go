@@ -35,6 +35,12 @@ func (r *run) readAwaited(ctx context.Context, id string) (record, error) {
 	return r.preferAwaited(ctx, id, r.outcomes.nameAwaited(&j, r.now()), j, err)
 }
 
+// hasBegunToAwait reports whether this round has waited for a job with the ID that is not its child.
+func (t *outcomeTracker) hasBegunToAwait(id string) bool {
+	_, found := t.checkpoints.lookUp(jobrecord.AwaitedPrefix + wire.JobKey(id))
+	return found
+}
+
 // nameAwaited returns the name of the outcome that the run waits for, given the current record under an ID.
 func (t *outcomeTracker) nameAwaited(j *record, now time.Time) string {
 	name, round := j.OutcomeName(), t.loaded.Life.Continuations

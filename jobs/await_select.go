@@ -46,6 +46,7 @@ type candidate struct {
 	order    uint64
 	decision decision
 	outcome  jobOutcome
+	mismatch string // why a pushed value cannot be decoded
 }
 
 // awaitedJob is what a run knows about a job that it has listed in a wait.
@@ -93,15 +94,22 @@ func (s *selection) decide(ctx context.Context) (decision, error) {
 			}
 		}
 		first, err := s.findFirstCase(ctx, isOver)
+		hasWon := first != nil && (!isOver || !s.hasBegun || !first.at.After(s.wait.Deadline))
+		until := s.wait.Deadline
 		switch {
 		case err != nil:
 			return decision{}, err
-		case first != nil && (!isOver || !s.hasBegun || !first.at.After(s.wait.Deadline)):
+		case hasWon && first.mismatch != "":
+			if err := s.refuseValue(ctx, first); err != nil {
+				return decision{}, err
+			}
+			until = s.now().UTC() // The value has used up the attempts, and a suspension resets them.
+		case hasWon:
 			return first.decision, s.saveOutcome(ctx, first)
 		case isOver:
 			return decision{}, s.saveOutcome(ctx, &candidate{})
 		}
-		if err := s.suspendForCases(ctx); !errors.Is(err, ErrEnded) {
+		if err := s.suspendForCases(ctx, until); !errors.Is(err, ErrEnded) {
 			return decision{}, err
 		}
 	}
@@ -234,6 +242,7 @@ func (s *selection) checkQueue(ctx context.Context, j *record, c Case) (*candida
 			return nil, err
 		}
 		taken := decision{Case: c.id(), Received: n + 1, Value: head.Value}
+		ready := &candidate{Case: c, at: head.At, order: cmp.Or(head.Order, head.Revision), decision: taken}
 		var problem string
 		switch {
 		case head.Revision == 0 && s.now().Before(j.Flow.PushesExpire):
@@ -243,16 +252,12 @@ func (s *selection) checkQueue(ctx context.Context, j *record, c Case) (*candida
 		case j.HasOutlived(head.Run): // Only an earlier release counts such a value.
 			problem = "it was pushed to an earlier run, which had ended"
 		default:
-			problem = describeMismatch(c.decode(head.Value, false))
+			ready.mismatch = describeMismatch(c.decode(head.Value, false))
+			return ready, nil
 		}
-		if problem == "" {
-			return &candidate{Case: c, at: head.At, order: cmp.Or(head.Order, head.Revision), decision: taken}, nil
-		}
-		s.node.Config().Log.Warn("a job skips a pushed value that its handler cannot decode",
+		s.node.Config().Log.Warn("a job skips a pushed value that is gone",
 			"id", s.id, "kind", s.begin.Kind, "queue", c.key(), "err", problem, risk.Attr())
-		taken.Value = nil
-		skipped := jobrecord.Checkpoint{Type: jobrecord.TypeSkip, Name: c.key(), At: s.now().UnixMilli(), Note: problem}
-		if err := s.saveDecision(ctx, fmt.Sprint(skippedPrefix, n, " ", c.key()), &candidate{Case: c, decision: taken}, skipped); err != nil {
+		if err := s.skipValue(ctx, ready, problem); err != nil {
 			return nil, err
 		}
 	}
@@ -305,10 +310,10 @@ func (s *selection) chooseTimerName(ctx context.Context) string {
 	return s.waits.newTimerName()
 }
 
-// suspendForCases suspends the run. It returns ErrEnded if one of the jobs has just ended.
-func (s *selection) suspendForCases(ctx context.Context) error {
+// suspendForCases suspends the run until the given time at the latest. It returns ErrEnded if one of the jobs has just ended.
+func (s *selection) suspendForCases(ctx context.Context, until time.Time) error {
 	now := s.now().UTC()
-	w := jobrecord.Wait{Type: jobrecord.TypeAny, Name: s.wait.Name, Timer: s.chooseTimerName(ctx), Since: s.wait.Since, Until: s.wait.Deadline}
+	w := jobrecord.Wait{Type: jobrecord.TypeAny, Name: s.wait.Name, Timer: s.chooseTimerName(ctx), Since: s.wait.Since, Until: until}
 	if poll := now.Add(pollInterval(now.Sub(w.Since))); len(s.wait.Jobs) > 0 && poll.Before(w.Until) {
 		w.Until = poll
 	}

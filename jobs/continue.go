@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"reflect"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/encoding/codec"
@@ -33,8 +32,9 @@ const inputShare = 4
 // Middleware still sees the body of the first message.
 //
 // m must be of the job's kind, and can have a quarter of the size of a NATS message. Otherwise the job fails without a
-// retry. If the present input has a JSON field that m's type lacks, such as one that a newer version of the program has
-// added, that field is lost. The node then logs a warning, once per kind and field.
+// retry. If the present input has JSON fields that the handler's type lacks, such as those of a newer version of the
+// program, the new input keeps them, unless m is a [cluster.Raw]. That is impossible inside a slice element that has
+// changed, a value that has moved, and a type with its own UnmarshalJSON. The node then logs a warning, once per field.
 //
 // This job collects items until it has 100 or a minute has passed:
 //
@@ -56,14 +56,13 @@ const inputShare = 4
 //	})
 func Continue(ctx context.Context, m cluster.Message) error {
 	return runWait(ctx, jobrecord.TypeContinue, "", func(_ context.Context, r *run, _ string) error {
-		body, err := r.encodeInput(m)
+		body, err := r.encodeNextInput(m)
 		if err == nil && m.Kind() != r.begin.Kind {
 			err = fmt.Errorf("the job is of kind %s, not %.200s: use Start for another kind", r.begin.Kind, m.Kind())
 		}
 		if err != nil {
 			return r.control.stop(cluster.Permanent(describeWait(jobrecord.TypeContinue, "", err)))
 		}
-		r.warnOfDroppedFields(m)
 		return r.suspend(jobrecord.Continue{
 			Body:        body,
 			Usage:       r.writer.measureUsage(),
@@ -73,12 +72,11 @@ func Continue(ctx context.Context, m cluster.Message) error {
 	})
 }
 
-// warnOfDroppedFields logs the fields of this round's input that the next input m cannot hold. They are not carried over as
-// in package state, because m need not be derived from that input.
-func (r *run) warnOfDroppedFields(m cluster.Message) {
-	switch m.(type) {
-	case cluster.Raw, *cluster.Raw: // The caller has encoded it.
-		return
+// encodeNextInput is encodeInput, but keeps the fields of this round's input that the handler does not know.
+func (r *run) encodeNextInput(m cluster.Message) (*jobrecord.Body, error) {
+	next, err := r.router.Encode(m)
+	if err != nil {
+		return nil, err
 	}
 
 	stored := r.passage.body
@@ -86,11 +84,36 @@ func (r *run) warnOfDroppedFields(m cluster.Message) {
 		stored = cluster.Raw{ContentType: r.input.ContentType, Data: r.input.Bytes()}
 	}
 
-	// Another codec has its own names for the fields.
-	c, err := codec.Of(cmp.Or(r.node.Config().Codec, cluster.JSON), stored.ContentType)
-	if _, isJSON := c.(codec.JSON); isJSON && err == nil {
-		exactjson.ReportUnknown(reflect.TypeOf(m), stored.Data, func(path string) { r.warnDropped(r.begin.Kind + ": " + path) })
+	switch m.(type) {
+	case cluster.Raw, *cluster.Raw: // The caller has encoded it.
+	default:
+		if r.isJSON(stored) && r.isJSON(next) {
+			next.Data = r.mergeInput(stored.Data, next.Data, func(path string) { r.warnDropped(r.begin.Kind + ": " + path) })
+		}
 	}
+	return r.encodeInput(next)
+}
+
+// isJSON reports whether the default codec reads a body. Another codec has its own names for the fields.
+func (s *store) isJSON(body cluster.Raw) bool {
+	c, err := codec.Of(cmp.Or(s.node.Config().Codec, cluster.JSON), body.ContentType)
+	_, isJSON := c.(codec.JSON)
+	return isJSON && err == nil
+}
+
+// mergeInput returns next with the members of stored that T does not know. It returns next alone if stored is no T, which
+// happens if a middleware has converted the body.
+func mergeInput[T any](stored, next []byte, onDrop func(path string)) []byte {
+	var known T
+	if exactjson.Unmarshal(stored, &known) != nil {
+		return next
+	}
+
+	before, err := exactjson.Marshal(known, nil)
+	if err != nil {
+		return next
+	}
+	return exactjson.Merge[T](stored, before, next, onDrop)
 }
 
 // encodeInput returns the input of a later round, as a record holds it.

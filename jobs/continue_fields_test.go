@@ -19,34 +19,61 @@ type shelf struct {
 
 func (shelf) Kind() string { return "shelf" }
 
-func TestContinueNamesTheFieldsThatItDrops(t *testing.T) {
-	natstest.Bubble(t, func(t *testing.T) {
-		const newer = `{"round":0,"Note":"n","Coupon":"secret","Books":[{"Title":"t","ISBN":1}],"Loans":{"secret":{"Days":1,"Fee":2}}}`
-		logs := &natstest.Transcript{}
-		n := clustertest.New(t).Join(cluster.Config{Log: logs.WarnLogger()}, func(n *cluster.Node) {
-			jobs.Handle(n, func(ctx context.Context, m *cluster.Msg[shelf]) (int, error) {
-				var next cluster.Message = shelf{Round: m.Body.Round + 1}
-				switch {
-				case m.Body.Round == 2:
-					return 0, nil
-				case m.ID == "later round" && m.Body.Round == 0:
-					next = cluster.Raw{Name: "shelf", Data: []byte(`{"Round":1,"Gift":true}`)}
-				}
-				return 0, jobs.Continue(ctx, next)
+func TestContinueKeepsUnknownFields(t *testing.T) {
+	const newer = `{"round":0,"Note":"n","Coupon":"secret","Books":[{"Title":"t","ISBN":1}],"Loans":{"secret":{"Days":1,"Fee":2}}}`
+	for name, c := range map[string]struct {
+		next    func(shelf) cluster.Message
+		want    string
+		dropped string // the path in the warning
+	}{
+		"derived input": {
+			next: func(s shelf) cluster.Message {
+				s.Books = append(s.Books, struct{ Title string }{"u"})
+				s.Loans["secret"].Days++
+				return s
+			},
+			want: `{"Books":[{"ISBN":1,"Title":"t"},{"Title":"u"},{"Title":"u"}],"Coupon":"secret",` +
+				`"Loans":{"secret":{"Days":3,"Fee":2}},"Note":"n","Round":2}`,
+		},
+		"new input": {
+			next: func(s shelf) cluster.Message { return &shelf{Round: s.Round} },
+			want: `{"Books":null,"Coupon":"secret","Loans":null,"Round":2}`,
+		},
+		"changed element": {
+			next: func(s shelf) cluster.Message {
+				s.Books[0].Title = "v"
+				s.Loans = nil
+				return s
+			},
+			want:    `{"Books":[{"Title":"v"}],"Coupon":"secret","Loans":null,"Note":"n","Round":2}`,
+			dropped: "shelf: Books[].ISBN",
+		},
+		"encoded input": {
+			next: func(shelf) cluster.Message { return cluster.Raw{Name: "shelf", Data: []byte(`{"Round":2}`)} },
+			want: `{"Round":2}`,
+		},
+	} {
+		natstest.Bubble(t, func(t *testing.T) {
+			logs := &natstest.Transcript{}
+			cl := clustertest.New(t)
+			n := cl.Join(cluster.Config{Log: logs.WarnLogger()}, func(n *cluster.Node) {
+				jobs.Handle(n, func(ctx context.Context, m *cluster.Msg[shelf]) (int, error) {
+					if m.Body.Round == 2 {
+						return 0, jobs.Sleep(ctx, "rest", day)
+					}
+					m.Body.Round++
+					return 0, jobs.Continue(ctx, c.next(m.Body))
+				})
 			})
-		})
-		for _, id := range []string{"first", "second", "later round"} {
-			start(t, n, id, cluster.Raw{Name: "shelf", Data: []byte(newer)})
-			_, err := jobs.Result[int](t.Context(), n, id)
-			wantError(t, err, nil)
-		}
+			start(t, n, "x", cluster.Raw{Name: "shelf", Data: []byte(newer)})
+			cl.Settle()
 
-		for text, want := range map[string]int{
-			"jobs.Continue drops": 4, "shelf: Coupon": 1, "Books[].ISBN": 1, "Loans[].Fee": 1, "Gift": 1, "secret": 0,
-		} {
-			if got := logs.Count(text); got != want {
-				t.Errorf("%d warnings contain %q, want %d", got, text, want)
+			if input, err := jobs.Input[cluster.Raw](t.Context(), n, "x"); err != nil || string(input.Data) != c.want {
+				t.Errorf("%s: the input is %s (%v), want %s", name, input.Data, err, c.want)
 			}
-		}
-	})
+			if got := logs.Count("does not know"); (got == 1) != (c.dropped != "") || logs.Count(c.dropped) < got || logs.Count("secret") > 0 {
+				t.Errorf("%s: got %d warnings, want one only for %q, without any value", name, got, c.dropped)
+			}
+		})
+	}
 }

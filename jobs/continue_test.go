@@ -216,12 +216,17 @@ func TestPushOrStartFailsLoudly(t *testing.T) {
 		}
 		is(t, n, "y", "not found 0")
 		wantError(t, jobs.PushOrStart(ctx, n, "x", "item", "d", r.to, flow{}), nil)
-		r.Settle()
+		r.Advance(time.Minute)
 		r.ran.want(t, "d")
-		wantInTimeline(t, n, "x", "dropped itme the job has not received the last 1 of 1 values")
-		if letters := deadLetters(t, n); len(letters) != 0 || r.logs.Count("has replaced a failed job") != 1 {
-			t.Errorf("the failed run was replaced without a warning, or has left %v", letters)
+		wantFlow(t, n, "x", jobs.Failed, "in the queue itme") // The retry has kept the value that nothing receives.
+		if letters := deadLetters(t, n); len(letters) != 1 {
+			t.Errorf("got the dead letters %v, want only that of the latest failure", letters)
 		}
+
+		wantError(t, jobs.Delete(ctx, n, "x"), nil)
+		wantError(t, jobs.PushOrStart(ctx, n, "x", "item", "e", r.to, flow{}), nil)
+		r.Advance(time.Minute)
+		wantFlow(t, n, "x", jobs.Done, "")
 	})
 }
 
@@ -237,7 +242,7 @@ func TestSkippedValueStaysInTheTimeline(t *testing.T) {
 		for _, id := range []string{"continues", "ends"} {
 			for _, item := range []any{1, "a", "b"} {
 				wantError(t, jobs.PushOrStart(t.Context(), n, id, "item", item, cluster.Any(), flow{}), nil)
-				r.Settle()
+				r.Advance(time.Minute)
 			}
 			wantInTimeline(t, n, id, "dropped item a value was skipped")
 		}

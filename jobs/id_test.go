@@ -18,27 +18,32 @@ import (
 
 func TestReusedIDIsReported(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
-		n, logs := joinWorker(t, func(context.Context, *cluster.Msg[encode]) (int, error) { return 0, nil })
+		n, _ := joinWorker(t, func(_ context.Context, m *cluster.Msg[encode]) (string, error) { return m.Body.URL, nil })
 		ctx := t.Context()
+		sameAsRaw := cluster.Raw{Name: "encode", Data: []byte(`{"URL":"1"}`)}
 		for i, step := range []struct {
-			send     func() error
-			warnings int
+			send    func() error
+			err     error
+			letters int
 		}{
-			{func() error { return jobs.Start(ctx, n, "x", cluster.Key("a"), encode{"1"}) }, 0},
-			{func() error { return jobs.Start(ctx, n, "x", cluster.Key("a"), encode{"1"}) }, 0},
-			{func() error { return jobs.Start(ctx, n, "x", cluster.Key("a"), encode{"2"}) }, 1},
-			{func() error { return jobs.Start(ctx, n, "x", cluster.Key("b"), encode{"1"}) }, 2},
-			{func() error { return n.Send(ctx, cluster.Any(), encode{"3"}, cluster.ID("x")) }, 3},
-			{func() error { return n.Send(ctx, cluster.Any(), encode{"1"}, cluster.ID("y")) }, 3},
-			{func() error { return jobs.Start(ctx, n, "y", cluster.Any(), encode{"1"}) }, 3},
-			{func() error { return jobs.Start(ctx, n, "y", cluster.Any(), encode{"2"}) }, 4},
+			{func() error { return jobs.Start(ctx, n, "x", cluster.Key("a"), encode{"1"}) }, nil, 0},
+			{func() error { return jobs.Start(ctx, n, "x", cluster.Key("a"), encode{"1"}) }, nil, 0},
+			{func() error { return jobs.Start(ctx, n, "x", cluster.Key("a"), sameAsRaw) }, nil, 0},
+			{func() error { return jobs.Start(ctx, n, "x", cluster.Key("a"), encode{"2"}) }, cluster.ErrDuplicate, 0},
+			{func() error { return jobs.Start(ctx, n, "x", cluster.Key("b"), encode{"1"}) }, cluster.ErrDuplicate, 0},
+			{func() error { return jobs.Start(ctx, n, "x", cluster.Key("a"), encode{"2"}, jobs.ReplaceFailed()) }, nil, 0},
+			{func() error { return n.Send(ctx, cluster.Any(), encode{"3"}, cluster.ID("x")) }, nil, 1},
+			{func() error { return n.Send(ctx, cluster.Any(), encode{"1"}, cluster.ID("y")) }, nil, 1},
+			{func() error { return jobs.Start(ctx, n, "y", cluster.Any(), encode{"1"}) }, nil, 1},
+			{func() error { return jobs.Start(ctx, n, "y", cluster.Any(), encode{"2"}) }, cluster.ErrDuplicate, 1},
 		} {
 			err := step.send()
 			time.Sleep(time.Second) // The job runs.
-			if got := logs.Count("job ID is reused"); err != nil || got != step.warnings {
-				t.Fatalf("step %d: %d warnings, %v", i, got, err)
+			if got := len(deadLetters(t, n)); !errors.Is(err, step.err) || got != step.letters {
+				t.Fatalf("step %d: got %v and %d dead letters, want %v and %d", i, err, got, step.err, step.letters)
 			}
 		}
+		wantFlow(t, n, "x", jobs.Done, `"1"`)
 	})
 }
 

@@ -73,10 +73,12 @@ func TestRepeatedStartChangesNothing(t *testing.T) {
 		start(t, n, "due", flow{"fail"})
 		before := []jobs.Job{get(t, n, "delayed"), get(t, n, "due")}
 		for _, j := range before {
-			start(t, n, j.ID, flow{"second"})
-			start(t, n, j.ID, flow{"second"}, cluster.After(time.Hour), jobs.Label("a", "b"))
-			wantError(t, jobs.Start(ctx, n, j.ID, cluster.Key("k"), flow{"first"}), nil)
-			wantError(t, jobs.Start(ctx, n, j.ID, cluster.To("nobody"), flow{"first"}), nil)
+			own := map[string]flow{"delayed": {"first"}, "due": {"fail"}}[j.ID]
+			start(t, n, j.ID, own, cluster.After(time.Hour), jobs.Label("a", "b"))
+			wantError(t, jobs.Start(ctx, n, j.ID, cluster.To("nobody"), own), nil)
+			wantError(t, jobs.Start(ctx, n, j.ID, cluster.Any(), flow{"second"}), cluster.ErrDuplicate)
+			wantError(t, jobs.Start(ctx, n, j.ID, cluster.To("nobody"), flow{"second"}), cluster.ErrDuplicate)
+			wantError(t, jobs.Start(ctx, n, j.ID, cluster.Key("k"), own), cluster.ErrDuplicate)
 			after := get(t, n, j.ID)
 			j.Changed = after.Changed // The first repeat confirms the record.
 			if fmt.Sprint(after) != fmt.Sprint(j) {

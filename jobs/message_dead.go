@@ -8,6 +8,7 @@ import (
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 const (
@@ -58,7 +59,9 @@ func (s *store) findDeadLetter(ctx context.Context, j *record) (uint64, error) {
 func (s *store) searchDeadLetters(ctx context.Context, j *record, since, until time.Time) (cluster.DeadLetter, error) {
 	for l, err := range s.node.DeadLetters().Find(ctx, cluster.DeadFilter{Kind: j.Kind, Since: since}) {
 		isObsolete := l.Seq == j.Letter && !j.Replaying
-		if err != nil || l.ID == j.ID && !isObsolete {
+		d := jobrecord.Delivery{Incarnation: l.Header.Get(wire.HeaderJob), Refusal: l.Header.Get(wire.HeaderJobRefused)}
+		isOwn := l.ID == j.ID && !isObsolete && !d.IsRefused(j)
+		if err != nil || isOwn {
 			return l, err
 		}
 		if !until.IsZero() && l.Died.After(until) {

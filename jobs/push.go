@@ -51,6 +51,8 @@ type push struct {
 	slot     jobstore.Slot
 	isUnique bool // whether a duplicate counts as success
 	mayStart bool // whether the value comes from PushOrStart
+	// needsRetry is set if the job had failed when the value was counted.
+	needsRetry bool
 	// uncounted is set if the value is in its slot, but the job had ended. A renewal of the job then gets that slot.
 	uncounted *jobrecord.Push
 }
@@ -199,9 +201,7 @@ func (p *push) fillSlot(ctx context.Context, j *record, n int, own *jobstore.Slo
 }
 
 func (p *push) countEvent(j *record, n int) jobrecord.Push {
-	return jobrecord.Push{
-		Incarnation: j.Notes.Incarnation, Key: p.key, N: n, Expires: p.now().Add(p.records.SlotTTL(j)).UTC(), NeedsRun: p.mayStart,
-	}
+	return jobrecord.Push{Incarnation: j.Notes.Incarnation, Key: p.key, N: n, Expires: p.now().Add(p.records.SlotTTL(j)).UTC()}
 }
 
 // countSlot makes a filled slot a part of its queue, and wakes the job if it waits for that.
@@ -209,6 +209,7 @@ func (p *push) countSlot(ctx context.Context, j *record, n int, filled jobstore.
 	e := p.countEvent(j, n)
 	e.Run = filled.Run
 	c, err := p.records.UpdateFrom(ctx, j, e)
+	p.needsRetry = c.After.IsRetryable()
 	switch {
 	case errors.Is(err, ErrEnded) && filled.ID == p.slot.ID && filled.Run == 0:
 		p.uncounted = &e

@@ -108,7 +108,7 @@ func TestJobWhoseMessageIsLostGetsANewOneOrFails(t *testing.T) {
 		wantFlow(t, n, "sleeper", jobs.Done, "true")
 		wantFlow(t, n, "large", jobs.Failed, "message is lost")
 		wantError(t, jobs.Retry(ctx, n, "large"), jobs.ErrNotRetryable)
-		start(t, n, "large", flow{"another message"})
+		wantError(t, jobs.Start(ctx, n, "large", cluster.Any(), flow{"another message"}), cluster.ErrDuplicate)
 		wantFlow(t, n, "large", jobs.Failed, "message is lost")
 		start(t, n, "large", large)
 		time.Sleep(time.Second)

@@ -43,6 +43,9 @@ func (w *worker) passMiddleware(ctx context.Context, m *cluster.Msg[cluster.Raw]
 	if m.ID == "" {
 		return next(ctx, m)
 	}
+	if isSkippedValue(m) {
+		return cluster.Raw{}, w.pushAgain(ctx, m)
+	}
 	id, p := m.ID, &passage{body: m.Body}
 	defer func() {
 		v := p.verdict.Load()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -142,7 +143,10 @@ func TestBacklogThatFillsTheBucketFinishes(t *testing.T) {
 				}
 				b.must(jobs.Cancel(b.t.Context(), b.web, ids[0]))
 				b.must(jobs.Delete(b.t.Context(), b.web, ids[0]))
-				b.must(jobs.Start(b.t.Context(), b.web, ids[1], cluster.Any(), row{})) // A repeated start needs no space.
+				repeated, err := strconv.Atoi(strings.TrimPrefix(ids[1], "row-"))
+				b.must(err)
+				same := row{repeated, strings.Repeat("x", c.body)}
+				b.must(jobs.Start(b.t.Context(), b.web, ids[1], cluster.Any(), same)) // A repeated start needs no space.
 				b.startWorker(strings.Repeat("x", c.result))
 				ctx, cancel := context.WithTimeout(b.t.Context(), time.Minute)
 				defer cancel()

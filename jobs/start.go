@@ -19,7 +19,6 @@ import (
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing"
 )
@@ -33,11 +32,14 @@ const (
 
 // Start enqueues m as a job with the given ID, which can be any single line of text without leading or trailing spaces.
 //
-// Start is idempotent: if a job with this ID exists, it changes nothing and returns nil, so it is safe to call again
-// after an error. It logs a warning to [cluster.Config.Log] if that job has ended or has another message or key, and
-// returns an error if it has another kind. To get an error for any existing job, pass [FailIfExists]. To rerun a failed
-// job, call [Retry] or pass [ReplaceFailed]. For an ID that can always be started again, pass [Coalesce] or [Reusable].
-// These options may differ from those of earlier calls: without the last two, the latest run of an ID counts as its job.
+// Start is idempotent: if a job with this ID has the same message and key, it changes nothing and returns nil, so it is
+// safe to call again after an error. If that job has another message or key, the new one does not run, and the error wraps
+// [cluster.ErrDuplicate]. Two repeats return nil whatever their message is: that of a handler which is retried or
+// redelivered and passes its context, and that of a workflow for its own child. A job of another kind is always an error.
+//
+// To get ErrDuplicate for any existing job, pass [FailIfExists]. To rerun a failed job, call [Retry] or pass
+// [ReplaceFailed]. For an ID that can always be started again, pass [Coalesce] or [Reusable]. These three options compare
+// no messages. They may differ from those of earlier calls: without the last two, the latest run of an ID counts as its job.
 //
 // The target and options are those of [cluster.Node.Send], except that a job runs on one node: the target must be
 // [cluster.Any], [cluster.Lane], [cluster.Key] or [cluster.To].
@@ -52,7 +54,7 @@ const (
 func Start(
 	ctx context.Context, n *cluster.Node, id string, to cluster.Target, m cluster.Message, opts ...cluster.SendOption,
 ) error {
-	req, err := newStartRequest(id, to, m, opts)
+	req, err := newStartRequest(ctx, id, to, m, opts)
 	if err == nil {
 		err = storeOf(n).start(ctx, req)
 	}
@@ -70,6 +72,8 @@ func (s *store) start(ctx context.Context, req *startRequest) error {
 // explainResult returns what the caller is told about the result of a start.
 func (req *startRequest) explainResult(err error) error {
 	switch {
+	case errors.Is(err, errOtherMessage):
+		return fmt.Errorf("%w; use a new ID for new work, or ignore this error if the first message may stand: %w", err, cluster.ErrDuplicate)
 	case !errors.Is(err, jobrecord.ErrExists):
 		return withOutcome(outcome.NotDelivered, err)
 	case req.event.Expected:
@@ -98,7 +102,9 @@ type startRequest struct {
 	mode    seriesMode
 }
 
-func newStartRequest(id string, to cluster.Target, m cluster.Message, opts []cluster.SendOption) (*startRequest, error) {
+func newStartRequest(
+	ctx context.Context, id string, to cluster.Target, m cluster.Message, opts []cluster.SendOption,
+) (*startRequest, error) {
 	if id == "" {
 		return nil, outcome.Invalid(errors.New("the ID is empty: use a unique ID such as rand.Text()"))
 	}
@@ -122,6 +128,7 @@ func newStartRequest(id string, to cluster.Target, m cluster.Message, opts []clu
 		message: m,
 	}
 	req.event.KeepsInput = isInputKeeper(reflect.TypeOf(m))
+	req.event.StartedBy = originOf(ctx)
 	for _, o := range opts {
 		if err := req.addOption(o); err != nil {
 			return nil, err
@@ -212,7 +219,7 @@ func (s *store) prepareStart(ctx context.Context, req *startRequest) (*preparedS
 	if result == nil {
 		return nil, err
 	}
-	repeated := preparedStart{event: e, parent: parent, endSend: func(error) {}}
+	repeated := preparedStart{ctx: ctx, event: e, parent: parent, endSend: func(error) {}}
 	return nil, repeated.finish(j, result)
 }
 
@@ -221,6 +228,12 @@ func (p *preparedStart) finish(j record, result error) error {
 	p.endSend(outcome.Ignore(result, jobrecord.ErrExists)) // For tracing, the send has not failed.
 	if p.parent != nil && (errors.Is(result, cluster.ErrUnknown) || j.IsChildOf(p.event.Parent, p.event.ParentIncarnation)) {
 		p.parent.checkpoints.addChild(p.event.ID, p.parent.now())
+	}
+
+	// A workflow that resumes repeats the starts before its wait, although the awaited job may have been replaced since.
+	isResuming := p.parent != nil && p.parent.outcomes.hasBegunToAwait(p.event.ID)
+	if errors.Is(result, jobrecord.ErrExists) && !isResuming && isNewWork(p.ctx, &j, p.event) {
+		return refuseOtherMessage(p.event.ID)
 	}
 	return result
 }
@@ -365,16 +378,4 @@ func digestMessage(m cluster.Message, key string) string {
 func digestBytes(data []byte) string {
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:8])
-}
-
-// warnIfReused logs a warning if the job is known to have another message than the one with this digest, and reports
-// whether it has. This is not an error, because a legitimate repeat can differ in a timestamp.
-func (s *store) warnIfReused(j *record, digest string) bool {
-	if j.HasDigest(digest) {
-		return false
-	}
-	s.node.Config().Log.Warn(
-		"job ID is reused for a different message, which does not become a second job: use a new ID for new work",
-		"id", j.ID, "kind", j.Kind, risk.Attr())
-	return true
 }

@@ -52,8 +52,8 @@ type BatchItem struct {
 //
 // If an ID, a target or an option is invalid or a message is nil, nothing is started and the error wraps
 // [cluster.ErrNotDelivered]. Any other error wraps a [*cluster.BatchError], which holds the result of Start for each
-// item. With [FailIfExists], that is [cluster.ErrDuplicate] for the jobs that exist. The error of the batch matches
-// ErrDuplicate only if all other jobs have started.
+// item. That is [cluster.ErrDuplicate] if the ID has a job with another message, or with [FailIfExists] any job. The error
+// of the batch matches ErrDuplicate only if all other jobs have started.
 func StartBatch(ctx context.Context, n *cluster.Node, items []BatchItem, opts ...cluster.SendOption) error {
 	requests := make([]*startRequest, len(items))
 	for i, item := range items {
@@ -61,7 +61,8 @@ func StartBatch(ctx context.Context, n *cluster.Node, items []BatchItem, opts ..
 			item.To = cluster.Any()
 		}
 		var err error
-		if requests[i], err = newStartRequest(item.ID, item.To, item.Message, slices.Concat(opts, item.Options)); err != nil {
+		requests[i], err = newStartRequest(ctx, item.ID, item.To, item.Message, slices.Concat(opts, item.Options))
+		if err != nil {
 			return fmt.Errorf("jobs: start batch: item %d: %w", i, outcome.NotDelivered(err))
 		}
 	}

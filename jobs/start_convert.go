@@ -127,7 +127,7 @@ func (s *store) trySeriesID(ctx context.Context, p *record, e jobrecord.Start) (
 	return s.convertToPlainJob(ctx, p, &last, e)
 }
 
-// renewSeriesID is trySeriesID for PushOrStart, which replaces a job however it has ended.
+// renewSeriesID is trySeriesID for PushOrStart, which also replaces a job that has succeeded.
 func (s *store) renewSeriesID(ctx context.Context, p *record, e jobrecord.Start) (record, error) {
 	last, err := s.readHolder(ctx, p, e.Kind)
 	if err != nil {

@@ -67,7 +67,11 @@ func TestEndedIDFollowsTheOptionOfTheCaller(t *testing.T) {
 						}
 
 						wantError(t, jobs.Start(ctx, n, id, r.to, pay{}, after), jobrecord.ErrIDInUse)
-						wantError(t, startThrough(ctx, way, n, id, flow{"new"}, after), nil)
+						var refusal error
+						if change[1] == "plain" && way != "Pack" {
+							refusal = cluster.ErrDuplicate
+						}
+						wantError(t, startThrough(ctx, way, n, id, flow{"new"}, after), refusal)
 						time.Sleep(time.Second) // The new job runs, if there is one.
 						isDone := data == "old"
 						if stays := change[1] == "plain" || (change[1] == "ReplaceFailed" && isDone); stays {
@@ -101,7 +105,7 @@ func TestUnfinishedIDCoversAStartWithOtherOptions(t *testing.T) {
 		wantError(t, jobs.Start(impatient, n, "x", cluster.Any(), reindex{3}, jobs.Coalesce()), cluster.ErrNotDelivered)
 		start(t, n, "x", reindex{4}, jobs.Coalesce())
 
-		start(t, n, "x", reindex{5})
+		wantError(t, jobs.Start(ctx, n, "x", cluster.Any(), reindex{5}), cluster.ErrDuplicate)
 		start(t, n, "x", reindex{6}, jobs.ReplaceFailed())
 		wantError(t, jobs.Start(ctx, n, "x", cluster.Any(), reindex{7}, jobs.FailIfExists()), cluster.ErrDuplicate)
 		expectVersion(t, n, 4)

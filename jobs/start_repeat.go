@@ -63,13 +63,13 @@ func (s *store) confirmJob(ctx context.Context, j *record) error {
 	return err
 }
 
-// reportRepeat logs a repeated start that is likely to be a mistake.
+// reportRepeat logs a repeated start that runs nothing, although its caller may expect a run and gets no error.
 func (s *store) reportRepeat(j *record, e jobrecord.Start) {
 	isOwn := j.Notes.Incarnation == e.Incarnation || e.Parent != "" && j.IsChildOf(e.Parent, e.ParentIncarnation)
-	isReused := s.warnIfReused(j, e.Digest)
-	isResumed := j.Lost && j.ID == e.ID && !isReused // The same message resumes a lost job.
+	getsError := e.Expected || e.ConflictsWith(j) && !e.IsRedelivery(j)
+	isResumed := j.Lost && j.ID == e.ID && j.HasDigest(e.Digest) // The same message resumes a lost job.
 	hasFailed := j.IsUnsuccessful() && !e.ReplacesFailed && !isResumed
-	if (hasFailed || j.State == jobrecord.Done && !isReused) && !isOwn && !e.Expected {
+	if (hasFailed || j.State == jobrecord.Done) && !isOwn && !getsError {
 		s.warnOfEndedID(j)
 	}
 }

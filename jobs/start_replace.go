@@ -22,7 +22,7 @@ import (
 //
 // Start waits until a canceled handler has returned and any undos have run, for 30 seconds if ctx has no deadline, and then
 // returns [cluster.ErrNotDelivered]. A packed job stays in its outbox meanwhile. If an undo has failed for good, Start
-// returns an error until that job is repaired or deleted, and a packed job is dropped with a warning.
+// returns an error until that job is repaired or deleted, and a packed job becomes a dead letter.
 //
 // A job handler replaces its own child only inside a [Step], because the code outside of steps runs again after every wait.
 // Once it has awaited the child, it needs a new ID or [Continue].

@@ -131,9 +131,10 @@ func TestReplaceFailedRefusesAndWarns(t *testing.T) {
 		wantFlow(t, n, "saga", jobs.Failed, "no bank")
 		wantError(t, jobs.Start(ctx, n, "y", r.to, flow{}, jobs.ReplaceFailed(), jobs.Reusable()), cluster.ErrNotDelivered)
 		wantError(t, n.Send(ctx, r.to, flow{}, jobs.ReplaceFailed()), cluster.ErrNotDelivered)
-		for _, data := range []string{"reject", "another message"} {
+		for range 2 {
 			for range 3 {
-				start(t, n, "x", flow{data})
+				start(t, n, "x", flow{"reject"})
+				wantError(t, jobs.Start(ctx, n, "x", r.to, flow{"another message"}), cluster.ErrDuplicate)
 			}
 			r.Advance(time.Minute)
 		}

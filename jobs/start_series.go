@@ -211,9 +211,6 @@ func (s *store) mergeStart(ctx context.Context, job *packedJob) (_ record, vacan
 			p.Series.Next.Body = job.body()
 			err = s.records.Write(ctx, &p)
 		default:
-			if job.mode == modeReusable {
-				s.warnIfReused(&covering, job.event.Digest)
-			}
 			err = s.records.Confirm(ctx, &p)
 		}
 		if !errors.Is(err, jobstore.ErrConflict) {

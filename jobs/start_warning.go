@@ -28,6 +28,16 @@ func (s *store) warnOfEndedID(j *record) {
 		"start it with jobs.ReplaceFailed to replace it, or call jobs.Retry to resume a failed job", append(attrs, risk.Attr())...)
 }
 
+// warnIfShared logs that a plain message runs an unfinished job which is known to have another one. It cannot be refused,
+// because the job's own message has another digest too after its Go type has changed.
+func (s *store) warnIfShared(j *record, digest string) {
+	if !j.HasDigest(digest) {
+		s.node.Config().Log.Warn(
+			"job ID is reused for a different message, which does not become a second job: use a new ID for new work",
+			"id", j.ID, "kind", j.Kind, risk.Attr())
+	}
+}
+
 // warningLimiter admits one warning per key and endedWarningInterval.
 type warningLimiter struct {
 	mu      sync.Mutex

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -42,7 +43,11 @@ func debounce(ctx context.Context, node *cluster.Node, m Reindex) error {
 func firstPerWindow(ctx context.Context, node *cluster.Node, m Reindex, window time.Duration) error {
 	start := time.Now().Truncate(window)
 	id := fmt.Sprintf("reindex %s %d", m.Shop, start.Unix())
-	return jobs.Start(ctx, node, id, cluster.Any(), m)
+	err := jobs.Start(ctx, node, id, cluster.Any(), m)
+	if errors.Is(err, cluster.ErrDuplicate) { // The first call of this window had another body.
+		return nil
+	}
+	return err
 }
 
 // lastPerMinute runs at the end of each minute in which there was a call, with the latest body.

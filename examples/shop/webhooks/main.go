@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log"
 	"net/http"
@@ -63,7 +64,11 @@ func (s sender) enqueue(ctx context.Context, m *cluster.Msg[cluster.Raw]) error 
 		return cluster.Permanent(err)
 	}
 	customer := d.Order.Customer
-	return jobs.Start(ctx, s.node, "webhook-"+d.Event+"-"+d.Order.ID, cluster.Lane(customer), d, jobs.Label("customer", customer))
+	err := jobs.Start(ctx, s.node, "webhook-"+d.Event+"-"+d.Order.ID, cluster.Lane(customer), d, jobs.Label("customer", customer))
+	if errors.Is(err, cluster.ErrDuplicate) { // The event was published again with other details, and one webhook is enough.
+		return nil
+	}
+	return err
 }
 
 // post returns the status of the response. The receiver can deduplicate by the header Idempotency-Key.

@@ -5,12 +5,8 @@ import (
 	"reflect"
 )
 
-// ReportUnknown calls onUnknown with the path of each member of stored for which the type t has no field. It skips the
+// reportUnknown calls onUnknown with the path of each member of stored for which the type t has no field. It skips the
 // types that decode themselves, which may have any use for a member.
-func ReportUnknown(t reflect.Type, stored []byte, onUnknown func(path string)) {
-	reportUnknown(t, "", stored, onUnknown)
-}
-
 func reportUnknown(t reflect.Type, path string, stored []byte, onUnknown func(path string)) {
 	t = derefType(t)
 	if DecodesItself(t) {

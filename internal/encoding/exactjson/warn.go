@@ -22,12 +22,6 @@ func WarnDropped(log *slog.Logger) func(path string) {
 		"or leaves it behind when its value moves: deploy a new field to all nodes before using it")
 }
 
-// WarnContinued returns an onUnknown callback for [ReportUnknown] that logs one warning per field of a job's input.
-func WarnContinued(log *slog.Logger) func(path string) {
-	return warnOnce(log, "jobs.Continue drops a field of the job's input that this program does not know: "+
-		"deploy a new field to all workers before using it")
-}
-
 func warnOnce(log *slog.Logger, message string) func(field string) {
 	var mu sync.Mutex
 	warned := map[string]bool{}

@@ -195,6 +195,8 @@ func listVariants() []variant {
 		constant("acknowledge", Acknowledge{own}),
 		constant("foreign acknowledge", Acknowledge{"THIRD"}),
 		constant("lose", Lose{}),
+		constant("lose letter", LoseLetter{}),
+		begin("foreign refused message", func(e *Begin) { e.Incarnation, e.Refusal, e.Replayed = "THIRD", "in use", true }),
 		constant("delete", Delete{}),
 	}
 }

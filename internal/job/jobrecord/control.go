@@ -112,9 +112,21 @@ func (e Reopen) apply(r *Record, now time.Time) error {
 	r.Doubled = r.Doubled || r.Lost
 	r.Lost = false
 	r.Resends = 0
+	r.Life.Standby.Idle = 0 // The failed round has stored the outcomes of its waits, so only a restart can receive further values.
 	r.Reopened = now.UnixMilli()
 	r.Letter = e.Letter
 	r.Replaying = e.Letter != 0
+	return nil
+}
+
+// LoseLetter records that a failed job has no dead letter, so that it can resume with a new message.
+type LoseLetter struct{}
+
+func (LoseLetter) apply(r *Record, _ time.Time) error {
+	if !r.NeedsDeadLetter() {
+		return ErrNoChange
+	}
+	r.Lost = true
 	return nil
 }
 

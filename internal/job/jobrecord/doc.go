@@ -32,6 +32,7 @@
 //   - flow.go has the waits with several cases and the queues of values, and undo.go the undos, each with its events.
 //   - stop.go has the lease of a canceled handler, and receipt.go the signals that are late or were not received.
 //   - life.go has what outlasts a continuation, and round.go the events of Continue and PushOrStart.
+//   - repeat.go tells a repeated start from new work under a used ID.
 //   - replace.go decides whether a job can be replaced, and what is kept of it.
 //   - shrink.go reduces a finished job to its ID when the bucket is full.
 //   - reconcile.go decides when a record that has not changed needs attention.

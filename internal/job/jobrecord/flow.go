@@ -121,8 +121,6 @@ type Push struct {
 	N                int
 	// Expires is when the stored value expires.
 	Expires time.Time
-	// NeedsRun refuses a job that has failed, which would receive the value only after a retry.
-	NeedsRun bool
 	// Run restricts the value to one renewal of the job: see [Record.HasOutlived].
 	Run int
 }
@@ -139,7 +137,7 @@ func (e Push) apply(r *Record, now time.Time) error {
 		return ErrNotFound
 	case e.N < q.Pushed:
 		return ErrNoChange
-	case !r.Allows(ActionSignal, now), e.NeedsRun && !r.IsActive():
+	case !r.Allows(ActionSignal, now):
 		return r.Refuse(ActionSignal, now)
 	case r.HasOutlived(e.Run):
 		return ErrEnded

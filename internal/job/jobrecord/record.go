@@ -70,6 +70,8 @@ type Record struct {
 	Input Input `json:"input,omitzero"`
 	// Digests identify the job's message as its sender and its handlers have seen it, which differ if their types do.
 	Digests []string `json:"digests,omitempty"`
+	// StartedBy is empty if an earlier release has written the record.
+	StartedBy Origin `json:"started_by,omitempty"`
 	// Key is the ordering key of the job's message.
 	Key string `json:"key,omitempty"`
 	// Sent is when the message of the last run was sent, in Unix milliseconds, if that message has no incarnation.
@@ -85,7 +87,7 @@ type Record struct {
 	Extended int64 `json:"extended,omitempty"`
 	// Doubled reports that the job may have two messages: see MayHaveTwoMessages.
 	Doubled bool `json:"doubled,omitempty"`
-	// Lost reports that the job has failed only because its message could not be found.
+	// Lost reports that the job has failed, and that neither its message nor its dead letter could be found.
 	Lost bool `json:"lost,omitempty"`
 	// Reopened is when the job was last retried after it had failed, in Unix milliseconds.
 	Reopened int64 `json:"reopened,omitempty"`

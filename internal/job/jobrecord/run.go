@@ -3,6 +3,7 @@ package jobrecord
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -25,6 +26,13 @@ type Delivery struct {
 	Repeated, Spare bool
 	// Replayed says that the message has been a dead letter.
 	Replayed bool
+	// Refusal says why the start of the message could not take its ID. Such a message arrives only after a replay.
+	Refusal string
+}
+
+// IsRefused reports whether the message is that of a refused start, and has not become the job r since.
+func (d Delivery) IsRefused(r *Record) bool {
+	return d.Refusal != "" && d.Incarnation != r.Notes.Incarnation
 }
 
 // isLeftover reports whether the message belongs to a job that is gone, given the record under its ID. A first message
@@ -32,7 +40,7 @@ type Delivery struct {
 func (d Delivery) isLeftover(r *Record) bool {
 	switch {
 	case r.State == "":
-		return d.Timer != "" || d.Spare || d.Incarnation != "" && r.Tombstone
+		return d.Timer != "" || d.Spare || d.Incarnation != "" && r.Tombstone && !d.IsRefused(r)
 	case r.IsOtherIncarnation(d.Incarnation):
 		return true
 	case d.Timer != "" && d.Incarnation == "":
@@ -94,7 +102,7 @@ func (e Begin) apply(r *Record, now time.Time) error {
 		return err
 	}
 	if r.State == "" {
-		*r = Record{ID: e.ID, Kind: e.Kind, Keep: r.Keep, Created: now.UnixMilli()}
+		*r = Record{ID: e.ID, Kind: e.Kind, StartedBy: NoHandler, Keep: r.Keep, Created: now.UnixMilli()}
 	}
 	if r.State == Running && r.Flow.Undo.Armed { // The undos must also wait for children that the crashed run has not stored.
 		r.Life.Unlisted = true
@@ -117,6 +125,7 @@ func (e Begin) apply(r *Record, now time.Time) error {
 		Keep:            r.Keep,
 		Input:           r.Input.Or(Input{Body: e.Body}),
 		Digests:         r.Digests,
+		StartedBy:       r.StartedBy,
 		Key:             e.Key,
 		Doubled:         r.MayHaveTwoMessages() || e.Repeated,
 		Reopened:        r.Reopened,
@@ -156,6 +165,8 @@ func (e Begin) apply(r *Record, now time.Time) error {
 // check decides whether the message may run the job.
 func (e Begin) check(r *Record, now time.Time) error {
 	switch {
+	case e.IsRefused(r) && r.State != "":
+		return errors.New(e.Refusal)
 	case e.isLeftover(r):
 		return ErrLeftover
 	case r.State == "":

@@ -110,6 +110,7 @@ func (r *Record) AsFirstRun() Record {
 	run.Labels = r.Labels
 	run.Key = r.Key
 	run.Digests = r.Digests
+	run.StartedBy = r.StartedBy
 	run.Created = r.Created
 	run.Attempt = r.Attempt
 	run.Attempts = r.Attempts

@@ -19,6 +19,7 @@ type Start struct {
 	Ancestors                 []string
 	Labels                    map[string]string
 	Key, Digest               string
+	StartedBy                 Origin
 	Input                     Input
 	Delay                     time.Duration
 	// Created is when the job was packed, or zero.
@@ -54,17 +55,18 @@ func (e Start) apply(r *Record, now time.Time) error {
 		life.Replaced = append(slices.Clip(recent), r.Notes.Incarnation)
 	}
 	*r = Record{
-		ID:      e.ID,
-		Kind:    e.Kind,
-		Labels:  e.Labels,
-		Key:     e.Key,
-		Starter: tentative,
-		Outbox:  e.Outbox,
-		Keep:    keep,
-		Letter:  e.letter,
-		Created: e.Created,
-		Notes:   Notes{Incarnation: e.Incarnation, Parent: e.Parent, ParentIncarnation: e.ParentIncarnation},
-		Life:    life,
+		ID:        e.ID,
+		Kind:      e.Kind,
+		Labels:    e.Labels,
+		Key:       e.Key,
+		StartedBy: e.StartedBy,
+		Starter:   tentative,
+		Outbox:    e.Outbox,
+		Keep:      keep,
+		Letter:    e.letter,
+		Created:   e.Created,
+		Notes:     Notes{Incarnation: e.Incarnation, Parent: e.Parent, ParentIncarnation: e.ParentIncarnation},
+		Life:      life,
 	}
 	r.keepInput(e.Input)
 	if r.Created == 0 {
@@ -77,8 +79,7 @@ func (e Start) apply(r *Record, now time.Time) error {
 
 // check decides whether the start may take the ID.
 func (e Start) check(r *Record, now time.Time) error {
-	// An outbox can repeat the start of a job that has failed, was deleted or was replaced since.
-	isRepeat := e.Incarnation != "" && (r.Notes.Incarnation == e.Incarnation || slices.Contains(r.Life.Replaced, e.Incarnation))
+	isRepeat := e.hasCreated(r)
 	switch {
 	case r.State == "" && isRepeat:
 		return ErrExists
