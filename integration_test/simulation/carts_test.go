@@ -20,7 +20,8 @@ import (
 var cartRules = []rule{
 	{
 		"cart-loses-value", jobsSource,
-		"If PushOrStart returns nil, a run receives the value, unless the job fails or is canceled and its timeline says so.",
+		"If PushOrStart returns nil, a run receives the value, unless the job is canceled and its timeline says so. " +
+			"A failed job keeps its values for its retry.",
 		(*checker).checkCartsReceive,
 	},
 	{
@@ -97,7 +98,10 @@ func (w *world) fillCart(ctx context.Context, p *process, id string, c cart) err
 		_, err := jobs.AwaitAny(ctx, fmt.Sprint(round), time.Second, jobs.OnPush("item", &item))
 		if err == nil {
 			c.Items = append(slices.Clip(c.Items), item)
-			w.recordReceipt(p, id, c)
+			if isFirst := w.recordReceipt(p, id, c); isFirst && breaksCart(w.Program, item) {
+				sleep(second) // Further values arrive, which the failed job has to keep.
+				return cluster.Permanent(errors.New("the shelf is empty"))
+			}
 		}
 		if errors.Is(err, jobs.ErrTimeout) || len(c.Items) == 5 { // Further values can arrive during this step.
 			return jobs.Do(ctx, "close", func(ctx context.Context) error { return work(ctx, 500*millisecond) })
@@ -116,11 +120,23 @@ func (c cart) toMessage(id string) cluster.Message {
 	return c
 }
 
-func (w *world) recordReceipt(p *process, id string, c cart) {
+// recordReceipt reports whether no run has received the last value of c before.
+func (w *world) recordReceipt(p *process, id string, c cart) (isFirst bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.receipts = append(w.receipts, receipt{c, w.stampLocked(), id})
+	latest := receipt{c, w.stampLocked(), id}
+	isFirst = !slices.ContainsFunc(w.receipts, func(r receipt) bool { return r.item() == latest.item() })
+	w.receipts = append(w.receipts, latest)
 	logf("%s:   %s has %v", p.id, id, c)
+	return isFirst
+}
+
+func breaksCart(p program.Program, item string) bool {
+	return slices.ContainsFunc(p.Ops, func(op program.Op) bool { return op.ID == item && op.Fails })
+}
+
+func (k *checker) hasCartDied(id string) bool {
+	return slices.ContainsFunc(k.receipts, func(r receipt) bool { return r.id == id && breaksCart(k.Program, r.item()) })
 }
 
 // pushToCart records each call on its own.
@@ -170,8 +186,10 @@ func (k *checker) checkCartsReceive() {
 		// A crash or a cancellation can come between the checkpoint of a wait and its return.
 		mayBeUnseen := k.allows(redelivery, anyMember, since, forever) || k.final.end > 24*hour
 		_, dropped := countInTimeline(k.final.timelines[c.Name], "item")
-		hasCrashedOut := (j.State == jobs.Failed || dropped > 0) && mayBeUnseen // A later run may have replaced it.
-		if !mayBeCanceled && !hasCrashedOut || dropped == 0 && !mayBeUnseen {
+		if j.State == jobs.Failed && (mayBeUnseen || k.hasCartDied(c.Name)) { // The value waits for a retry.
+			continue
+		}
+		if !mayBeCanceled || dropped == 0 && !mayBeUnseen {
 			k.fail("PushOrStart of %s to %s returned nil at %v, but no run has received it", c.ID, c.Name, c.end)
 		}
 	}

@@ -19,6 +19,11 @@ var jobRules = []rule{
 		(*checker).checkJobsExist,
 	},
 	{
+		"start-drops-body", jobsSource,
+		"If the job of an ID has another message, Start returns ErrDuplicate instead of nil.",
+		(*checker).checkStartedBodies,
+	},
+	{
 		"job-stuck", jobsSource,
 		"A job runs until it is done, has failed or is canceled, also after a crash between any two writes.",
 		(*checker).checkJobsEnd,
@@ -104,6 +109,18 @@ func (k *checker) checkJobsExist() {
 	for _, c := range k.findAccepted(is(program.Start)) {
 		if _, found := k.final.jobs[c.ID]; !k.mayBeGone(c.ID, c.begin.at, k.final.end) && k.finds(!found) {
 			k.fail("Start of %s returned nil at %v, but Get does not find it", c.ID, c.end)
+		}
+	}
+}
+
+func (k *checker) checkStartedBodies() {
+	isPlain := func(c *call) bool { return c.Mode == "" && c.err == nil }
+	for _, c := range k.findAccepted(is(program.Start), isPlain) {
+		if k.final.jobs[c.ID].State != jobs.Done || k.mayBeGone(c.ID, c.begin.at, k.final.end) {
+			continue
+		}
+		if k.finds(!k.anyRun(func(r *run) bool { return r.ID == c.ID && r.Redone == c.Redone })) {
+			k.fail("Start of %s returned nil at %v, but the job has succeeded with another body", c.ID, c.end)
 		}
 	}
 }

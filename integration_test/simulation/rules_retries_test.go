@@ -243,7 +243,8 @@ func (k *checker) checkHasFailed(letter cluster.DeadLetter) {
 		}
 		return r.dies()
 	})
-	hasCause := hasFailed || k.hasInvoiceDied(letter.ID) || k.mayBeMadeDeadLetter(letter.Kind, letter.ID, forever)
+	hasCause := hasFailed || k.hasInvoiceDied(letter.ID) || k.hasCartDied(letter.ID) ||
+		k.mayBeMadeDeadLetter(letter.Kind, letter.ID, forever)
 	if k.finds(!hasCause && !k.hasSeen(letter.ID, undoFails) && !isPoison(k.findSpec(letter.ID))) {
 		k.fail("%s is a dead letter although no last attempt has failed: %s", letter.ID, letter.Reason)
 	}

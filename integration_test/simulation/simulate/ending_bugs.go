@@ -33,6 +33,11 @@ var endingBugs = []bug{
 		new: `if $on { return "", false }`,
 	},
 	{
+		name: "push-erases-failed-job", feature: "carts", features: "only,send,any,carts",
+		under: "jobs", function: "startingPush.resumeIfFailed",
+		new: "if $on { return Delete(ctx, p.node, id) }",
+	},
+	{
 		name: "renewal-forgets-ids", feature: "carts", features: "only,send,any,carts",
 		under: "jobs", function: "push.readMarker",
 		new: "if $on && j.IsFinal() { p.slot.HasMarker = false }",

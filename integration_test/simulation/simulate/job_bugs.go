@@ -12,6 +12,11 @@ var jobBugs = []bug{
 		new: "if $on && r.State == Done { *r = Record{} }",
 	},
 	{
+		name: "other-body-is-a-repeat", feature: "jobs", features: "only,start,any,work,redo",
+		under: "internal/job/jobrecord", function: "Start.ConflictsWith",
+		new: "if $on { return false }",
+	},
+	{
 		name: "canceled-job-begins", feature: "jobs", features: "only,start,any,work,slots,cancel",
 		under: "internal/job/jobrecord", function: "Begin.check",
 		new: "if $on && r.State == Canceled { return nil }",

@@ -2,7 +2,9 @@ package program
 
 // A cart is a long-lived job that collects values. Op.Name is its ID, which also says what its target is.
 const (
-	PushOrStart Verb = "push-or-start" // It pushes Op.ID. With Op.Unique, it repeats the call after Op.For.
+	// PushOrStart pushes Op.ID. With Op.Unique, it repeats the call after Op.For. With Op.Fails, the first run that receives
+	// the value fails for good.
+	PushOrStart Verb = "push-or-start"
 	CancelCart  Verb = "cancel-cart"
 )
 
@@ -24,5 +26,7 @@ func (g *generator) chooseCartOp() Op {
 	if g.on[string(Cancel)] && g.oneIn(10) {
 		return Op{Do: CancelCart, Name: name}
 	}
-	return Op{Do: PushOrStart, Name: name, Unique: g.oneIn(2), For: pick(g, 0, Second, 4*Second)}
+	op := Op{Do: PushOrStart, Name: name, Unique: g.oneIn(2), For: pick(g, 0, Second, 4*Second)}
+	op.Fails = !op.Unique && op.For == Second
+	return op
 }
