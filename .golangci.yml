@@ -62,7 +62,7 @@ linters:
       # These rules apply only to the library of the root module, and not to
       # tests, test kits or programs.
       - linters: [forbidigo, gochecknoinits]
-        path: &not-library '_test\.go$|^(benchmarks|clustertest|cmd|dashboard/internal/(shop|sim)|deploy|examples|integration_test/(natscli|simulation/simulate|sql)|internal/(natstest/testbed|releasetest)|otel|redis|tools)/|^internal/natstest/[^/]+$'
+        path: &not-library '_test\.go$|^(benchmarks|clustertest|cmd|dashboard/internal/shop|deploy|examples|integration_test/(natscli|simulation/simulate|sql)|internal/(natstest/testbed|releasetest)|otel|redis|tools)/|^internal/natstest/[^/]+$'
       - linters: [revive]
         text: ^file-length-limit
         path: *not-library

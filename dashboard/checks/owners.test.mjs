@@ -1,10 +1,10 @@
 // The Owners page with a spread and a directory of locks.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { controls, open, serve } from "./setup.mjs";
+import { controls, open, replay } from "./setup.mjs";
 
 test("the page shows spreads, and filters many locks", async () => {
-  const page = await open((await serve("fine")).url), { visit, shows, harmless, picture } = controls(page);
+  const page = await open((await replay("incident")).url), { visit, shows, harmless, picture } = controls(page);
   const since = new Date().toISOString();
   const owners = {
     schedules: [], keys: { slots: 8, owners: [{ node: "a", slots: 8 }] },

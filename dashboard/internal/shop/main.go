@@ -5,6 +5,7 @@
 //	shop peer N DIR PEERS            server N of a NATS cluster with the comma-separated PEERS
 //	shop node NAME URL ADDR          a node that serves the dashboard with all actions allowed
 //	shop node NAME URL ADDR read     a node that serves a read-only dashboard
+//	shop node NAME URL ADDR mounted  like the first, below the path /ops/cluster
 //	shop node NAME URL ADDR statuses like the first, with a job in each status
 //	shop node NAME URL ADDR office   like the first, with jobs, backlogs and consumer groups to manage
 //	shop node NAME URL ADDR features like the first, with every feature and no fault
@@ -13,6 +14,8 @@
 //	shop node NAME URL ADDR tenants  like the first, with 5,000 schedules
 //	shop node NAME URL ADDR trouble  like the first, with faults to find and repair
 //	shop node NAME URL ADDR sagas    the same, with faults that cause neither a backlog nor a dead letter
+//
+// If DASHBOARD_FILES names a directory, such as dashboard/web, a node rereads the static files from it for each request.
 package main
 
 import (
@@ -50,7 +53,7 @@ func main() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		cancel()
 	}()
-	err := errors.New("usage: shop nats ADDR DIR | shop peer N DIR PEERS | shop node NAME URL ADDR [read|statuses|office|features|gateway|tenants|trouble|sagas]")
+	err := errors.New("usage: shop nats ADDR DIR | shop peer N DIR PEERS | shop node NAME URL ADDR [read|mounted|statuses|office|features|gateway|tenants|trouble|sagas]")
 	switch args := os.Args[1:]; {
 	case len(args) == 3 && args[0] == "nats":
 		err = runNATS(ctx, embedded.Config{Addr: args[1], Dir: args[2]})
@@ -174,11 +177,18 @@ func runNode(ctx context.Context, name, url, addr, mode string) error {
 	if mode == "read" {
 		cfg = dashboard.Config{}
 	}
-	mux.Handle("/", dashboard.Handler(n, cfg))
+	if dir := os.Getenv("DASHBOARD_FILES"); dir != "" {
+		cfg.Files = os.DirFS(dir)
+	}
+	var mount string
+	if mode == "mounted" {
+		mount = "/ops/cluster"
+	}
+	mux.Handle(mount+"/", http.StripPrefix(mount, dashboard.Handler(n, cfg)))
 	srv := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	defer srv.Close()
 	go func() { _ = srv.Serve(l) }()
-	fmt.Printf("http://%s/\n", l.Addr())
+	fmt.Printf("http://%s%s/\n", l.Addr(), mount)
 	return sendOrders(ctx, n)
 }
 
