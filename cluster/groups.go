@@ -4,62 +4,11 @@ import (
 	"context"
 	"time"
 
-	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/pubsub/groupstate"
 )
 
 // ErrNoSubscription means that a consumer group, or the named subscription of it, does not exist.
 var ErrNoSubscription = groupstate.ErrNoSubscription
-
-// SubscriptionOverview is the state of one subscription of a consumer group. It is read from NATS, so it also covers a
-// group that is down. For a running group, it is about 100 ms old.
-type SubscriptionOverview struct {
-	// Group is the name of the consumer group.
-	Group string
-	// Pattern is the kind of the events or the pattern of SubscribeRaw. For a foreign stream, it is Source.Subject.
-	Pattern string
-	// Stream is the name of the foreign stream, or empty for the cluster's own events.
-	Stream string
-	// Kind is the name by which pauses, dead letters and statistics know the subscription: billing.on.order.paid.
-	Kind string
-	// Nodes is the number of members that have the subscription and responded, and Paused how many of those have paused
-	// it.
-	Nodes, Paused int
-	// Lag is the number of events that are not handled yet, including those that are running or waiting for a retry.
-	Lag int
-	// Oldest is when the oldest of them was stored. It is zero without a lag.
-	Oldest time.Time
-	// Expires is when the age limit of the stream removes that event. It is zero without a lag or an age limit.
-	Expires time.Time
-	// HeadroomBytes estimates how many bytes can be published until the stream is full behind that event. Publishers then
-	// wait, unless the subscription has had no node for an hour or reads a foreign stream: in those cases, the event is
-	// lost. It is -1 without a lag or a size limit.
-	HeadroomBytes int64
-	// RetentionUsed is the fraction of the nearer limit that this event has used up, from 0 to 1.
-	RetentionUsed float64
-	// Lost is the number of events that were removed before they were handled, since the subscription began. The kind
-	// of an event that was never read is unknown, so Lost is an upper bound if the stream has other kinds too.
-	Lost int
-	// LostAt is the time of the latest loss, or zero.
-	LostAt time.Time
-	// Err says why the lag is unknown, usually for lack of a permission. If not even the group's subscriptions could be
-	// read, one entry stands for all of them, and its Kind is the name of the group.
-	Err error `json:"-"`
-}
-
-// AtRisk reports whether the oldest unhandled event has used up half of its retention, by age or by size.
-func (s SubscriptionOverview) AtRisk() bool { return s.RetentionUsed >= groupstate.RiskThreshold }
-
-func convertSubscriptions(subscriptions []overview.Subscription) (all []SubscriptionOverview) {
-	for _, s := range subscriptions {
-		all = append(all, SubscriptionOverview{
-			Group: s.Group, Pattern: s.Pattern, Stream: s.Stream, Kind: s.Kind, Nodes: s.Nodes, Paused: s.Paused,
-			Lag: s.Events, Oldest: s.Oldest, Expires: s.Expires, HeadroomBytes: s.Headroom, RetentionUsed: s.Used,
-			Lost: s.Lost, LostAt: s.LostAt, Err: s.Err,
-		})
-	}
-	return all
-}
 
 // RewindGroup makes a consumer group handle the retained events again that were stored at or after to. The zero time
 // means the beginning. Earlier events that are still unhandled stay so: a rewind never skips anything.

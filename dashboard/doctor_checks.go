@@ -9,7 +9,6 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/capacity"
-	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -166,7 +165,7 @@ func adviseOnExitProof(reason string) string {
 
 // hintAtExitProof names the nodes whose locks and tasks wait for their leases even after a crash.
 func hintAtExitProof(s *State) []Check {
-	reasons := overview.NoExitProofOf(s.evidence.all())
+	reasons := s.evidence.all().NoExitProof
 	ids := slices.Sorted(maps.Keys(reasons))
 	if len(ids) == 0 {
 		return nil

@@ -53,7 +53,7 @@ func listSpreadProblems(o cluster.Overview, spread cluster.SpreadOverview) []spr
 
 func spreadFindings(s *State) (out []Finding) {
 	for _, spread := range s.evidence.all().Spreads {
-		for _, problem := range listSpreadProblems(s.evidence.all(), spread) {
+		for _, problem := range listSpreadProblems(s.evidence.all().Overview, spread) {
 			if !problem.applies {
 				continue
 			}

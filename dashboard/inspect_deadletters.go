@@ -29,7 +29,7 @@ func (i *Inspector) findGroups(ctx context.Context, f cluster.DeadFilter) ([]Gro
 		return nil, err
 	}
 	scanned := i.dead().Scanned()
-	all, err := i.dead().Groups(ctx, f)
+	all, err := i.dead().Groups(ctx, deadletters.Filter(f))
 	out := make([]Group, len(all))
 	for n, g := range all {
 		out[n] = Group{
@@ -60,7 +60,7 @@ func (i *Inspector) selectEntries(ctx context.Context, which Selection) (entries
 	if which.Seqs == nil {
 		f, scanned := which.search, i.dead().Scanned()
 		f.Kind, f.Group = which.Kind, which.Group
-		entries, err = i.dead().Select(ctx, f)
+		entries, err = i.dead().Select(ctx, deadletters.Filter(f))
 		return entries, i.explainIndexError(err, scanned)
 	}
 	for _, seq := range which.Seqs {

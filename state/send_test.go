@@ -15,7 +15,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
-	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/core"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/jobs"
@@ -269,7 +269,7 @@ func TestFullDestinationBlocksOnlyItsOwnMessages(t *testing.T) {
 		if got := listReceipts(c); !slices.Equal(got, want[:1]) {
 			t.Errorf("the handler got %v, want %v", got, want[:1])
 		}
-		o := overview.SymptomsOf(must(worker.Overview(t.Context()))).Outboxes["state.shop"]
+		o := must(core.Of(worker).Router.Overview(t.Context())).Symptoms.Outboxes["state.shop"]
 		if !o.IsStore || o.Oldest < time.Minute || o.Stalled < time.Minute || !strings.Contains(o.LastError, "full") {
 			t.Errorf("the outbox is %+v, want one that has been stalled for a minute by a full stream", o)
 		}

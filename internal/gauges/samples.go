@@ -63,7 +63,7 @@ func Outcomes(s cluster.JobStats) iter.Seq2[string, uint64] {
 	}
 }
 
-func (r reading) addMembers(v cluster.View, o cluster.Overview) {
+func (r reading) addMembers(v cluster.View, o overview.Snapshot) {
 	var up, lost float64
 	for _, m := range v.Members {
 		up += oneIf(m.State == cluster.Online)
@@ -112,7 +112,7 @@ func ListLosses(m cluster.Member, now time.Time) (losses []cluster.Member) {
 }
 
 // addOwners never uses the keys of tasks as labels, because they are customer data and unbounded in number.
-func (r reading) addOwners(o cluster.Overview) {
+func (r reading) addOwners(o overview.Snapshot) {
 	for _, s := range o.Spreads {
 		r.add("catga.spread.keys", float64(s.Keys), "spread", s.Name)
 		r.add("catga.spread.failing", float64(s.Failing), "spread", s.Name)
@@ -127,8 +127,8 @@ func (r reading) addOwners(o cluster.Overview) {
 	}
 }
 
-func (r reading) addOutboxes(o cluster.Overview) {
-	outboxes := overview.SymptomsOf(o).Outboxes
+func (r reading) addOutboxes(o overview.Snapshot) {
+	outboxes := o.Symptoms.Outboxes
 	for _, database := range slices.Sorted(maps.Keys(outboxes)) {
 		if outbox := outboxes[database]; outbox.IsReadable { // A zero would look healthy.
 			r.add("catga.outbox.oldest", outbox.Oldest.Seconds(), "database", database)
@@ -136,7 +136,7 @@ func (r reading) addOutboxes(o cluster.Overview) {
 	}
 }
 
-func (r reading) addKinds(v cluster.View, o cluster.Overview) {
+func (r reading) addKinds(v cluster.View, o overview.Snapshot) {
 	for _, k := range o.Kinds {
 		r.add("catga.queue.waiting", float64(k.Waiting), "kind", k.Kind)
 		r.add("catga.queue.oldest", oneIf(k.Waiting > 0)*r.age(k.Oldest), "kind", k.Kind)
@@ -162,7 +162,7 @@ func (r reading) addKinds(v cluster.View, o cluster.Overview) {
 }
 
 // addFlows never uses the names of lanes and keys as labels, because they are customer data and unbounded in number.
-func (r reading) addFlows(o cluster.Overview) {
+func (r reading) addFlows(o overview.Snapshot) {
 	for _, f := range o.Flows {
 		for _, limit := range []cluster.Bottleneck{
 			cluster.BottleneckKindRate, cluster.BottleneckLaneRate, cluster.BottleneckLaneConcurrency, cluster.BottleneckLanePaused,
@@ -189,7 +189,7 @@ func (r reading) addFlows(o cluster.Overview) {
 	}
 }
 
-func (r reading) addGroups(o cluster.Overview) {
+func (r reading) addGroups(o overview.Snapshot) {
 	for _, s := range o.Subscriptions {
 		labels := []string{"group", s.Group, "kind", s.Kind}
 		r.add("catga.group.readable", oneIf(s.Err == nil), labels...)
@@ -203,7 +203,7 @@ func (r reading) addGroups(o cluster.Overview) {
 	}
 }
 
-func (r reading) addStorage(c capacity.Report, o cluster.Overview) {
+func (r reading) addStorage(c capacity.Report, o overview.Snapshot) {
 	r.add("catga.storage.full", oneIf(!o.StorageFullSince.IsZero()))
 	for _, s := range c.Replication.Servers {
 		r.add("catga.server.state", 1, "server", s.Name, "state", string(s.State))

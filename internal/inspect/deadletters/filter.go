@@ -4,26 +4,15 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"time"
 	"unique"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/routing/stats"
 )
 
-// Filter selects the dead letters that match all of its non-zero fields.
-type Filter struct {
-	Kind  string
-	Group string    // The ID of a Group.
-	Since time.Time // Matches letters that died at or after this time.
-	After uint64    // Matches letters whose Seq is greater.
-	Limit int       // The maximum number of letters, oldest first.
-	// PerSecond rate-limits ReplayAll so that the handlers can keep up. The default is no limit.
-	PerSecond   float64
-	Key         string // The ordering key.
-	Lane        string
-	Header      string // The name of a header that the message must have, in any case.
-	HeaderValue string // A value that Header must have.
-}
+// Filter adds the matching to the public filter.
+type Filter stats.DeadFilter
 
 // Ignoring the value would make DropAll remove every dead letter.
 var errValueWithoutHeader = errors.New("DeadFilter.HeaderValue is set without DeadFilter.Header: name the header")

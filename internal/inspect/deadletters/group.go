@@ -8,20 +8,9 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
-)
 
-// Group summarizes the dead letters of one kind that failed for the same reason.
-type Group struct {
-	ID     string // Identifies the group in a Filter.
-	Kind   string
-	Reason string // The error, with "…" for the parts that vary, such as order numbers.
-	Count  int
-	First  time.Time // When the oldest of them became a dead letter.
-	Last   time.Time
-	Nodes  []string // The nodes on which they failed, sorted.
-	From   []string // The nodes that sent them, sorted.
-}
+	"github.com/catga/catga-go/routing/stats"
+)
 
 // GroupOf returns the ID of the Group for a kind and a reason.
 func GroupOf(kind, reason string) string {
@@ -31,9 +20,9 @@ func GroupOf(kind, reason string) string {
 }
 
 // Groups groups the dead letters that match f, largest group first.
-func (d *Letters) Groups(ctx context.Context, f Filter) ([]Group, error) {
+func (d *Letters) Groups(ctx context.Context, f Filter) ([]stats.DeadGroup, error) {
 	type group struct {
-		Group
+		stats.DeadGroup
 		nodes, from map[string]bool
 		varies      bool // The reasons differ in their variable parts.
 	}
@@ -47,8 +36,8 @@ func (d *Letters) Groups(ctx context.Context, f Filter) ([]Group, error) {
 		g := all[id]
 		if g == nil {
 			g = &group{
-				Group: Group{ID: id, Kind: e.kind.Value(), Reason: reason, First: e.Died},
-				nodes: map[string]bool{}, from: map[string]bool{},
+				DeadGroup: stats.DeadGroup{ID: id, Kind: e.kind.Value(), Reason: reason, First: e.Died},
+				nodes:     map[string]bool{}, from: map[string]bool{},
 			}
 			all[id] = g
 		}
@@ -58,12 +47,12 @@ func (d *Letters) Groups(ctx context.Context, f Filter) ([]Group, error) {
 		g.Count, g.Last = g.Count+1, e.Died
 		g.nodes[e.node.Value()], g.from[e.from.Value()] = true, true
 	}
-	out := make([]Group, 0, len(all))
+	out := make([]stats.DeadGroup, 0, len(all))
 	for _, g := range all {
 		g.Nodes, g.From = sortedNodeIDs(g.nodes), sortedNodeIDs(g.from)
-		out = append(out, g.Group)
+		out = append(out, g.DeadGroup)
 	}
-	slices.SortFunc(out, func(a, b Group) int { return cmp.Or(b.Count-a.Count, strings.Compare(a.ID, b.ID)) })
+	slices.SortFunc(out, func(a, b stats.DeadGroup) int { return cmp.Or(b.Count-a.Count, strings.Compare(a.ID, b.ID)) })
 	return out, nil
 }
 

@@ -3,6 +3,8 @@ package meter
 import (
 	"sync"
 	"time"
+
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // BacklogHistory keeps one sample of the backlog of each kind for each of the last PastSteps steps. The zero value is
@@ -11,12 +13,12 @@ type BacklogHistory struct {
 	mu   sync.Mutex
 	ring [PastSteps]struct {
 		step  int64
-		kinds map[string]Point
+		kinds map[string]stats.Point
 	}
 }
 
 // Record stores the sample for the step that contains now, and takes ownership of the map.
-func (h *BacklogHistory) Record(now time.Time, kinds map[string]Point) {
+func (h *BacklogHistory) Record(now time.Time, kinds map[string]stats.Point) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	at := &h.ring[stepOf(now)%PastSteps]
@@ -24,10 +26,10 @@ func (h *BacklogHistory) Record(now time.Time, kinds map[string]Point) {
 }
 
 // Past returns the series of each kind that appears in a sample, in the same steps as [Meter.Past].
-func (h *BacklogHistory) Past(now time.Time) map[string][]Point {
+func (h *BacklogHistory) Past(now time.Time) map[string][]stats.Point {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	all := map[string][]Point{}
+	all := map[string][]stats.Point{}
 	for _, at := range &h.ring {
 		age := stepOf(now) - at.step
 		if age < 0 || age >= PastSteps {
@@ -35,7 +37,7 @@ func (h *BacklogHistory) Past(now time.Time) map[string][]Point {
 		}
 		for kind, p := range at.kinds {
 			if all[kind] == nil {
-				all[kind] = make([]Point, PastSteps)
+				all[kind] = make([]stats.Point, PastSteps)
 			}
 			all[kind][PastSteps-1-age] = p
 		}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/job/jobmeter"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // This file has no clock and does no I/O.
@@ -14,45 +15,32 @@ const (
 	PastSteps = jobmeter.Steps
 )
 
-// Point is a node's activity for one kind during one step. Nodes exchange it as JSON.
-type Point struct {
-	Done    uint64        `json:",omitzero"` // Handler runs that finished.
-	Failed  uint64        `json:",omitzero"` // Those that failed.
-	Waiting uint64        `json:",omitzero"` // The cluster's backlog: keyed messages, and the work queue behind the last message received.
-	Waited  time.Duration `json:",omitzero"` // How long that message or the oldest keyed one waited, whichever is longer.
-
-	JobsDone     uint64 `json:",omitzero"` // Jobs that returned a result.
-	JobsFailed   uint64 `json:",omitzero"` // Jobs that failed, were undone or timed out.
-	JobsRejected uint64 `json:",omitzero"` // Jobs that were rejected.
-	FailedSteps  uint64 `json:",omitzero"` // Failed attempts of steps and undos.
-}
-
 // past is a ring of the totals at the start of each step that saw activity. Nothing changes in the other steps, so no
 // timer is needed.
 type past [PastSteps + 1]struct {
 	step int64
-	Point
+	stats.Point
 }
 
 func stepOf(t time.Time) int64 { return t.UnixNano() / int64(PastStep) }
 
 // snapshotStep stores total if a new step has begun. It must be called before total changes.
-func (p *past) snapshotStep(now time.Time, total Point) {
+func (p *past) snapshotStep(now time.Time, total stats.Point) {
 	step := stepOf(now)
 	if at := &p[step%int64(len(p))]; at.step != step {
 		at.step, at.Point = step, total
 	}
 }
 
-func (p *past) series(now time.Time, total Point) []Point {
-	points := make([]Point, PastSteps)
+func (p *past) series(now time.Time, total stats.Point) []stats.Point {
+	points := make([]stats.Point, PastSteps)
 	for i := range points {
 		step := stepOf(now) - int64(i)
 		at := &p[step%int64(len(p))]
 		if at.step != step {
 			continue // The step saw no activity.
 		}
-		points[len(points)-1-i] = Point{ // The clock may have been set back.
+		points[len(points)-1-i] = stats.Point{ // The clock may have been set back.
 			Done: total.Done - min(at.Done, total.Done), Failed: total.Failed - min(at.Failed, total.Failed), Waiting: total.Waiting, Waited: total.Waited,
 		}
 		total = at.Point

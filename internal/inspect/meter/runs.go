@@ -1,6 +1,10 @@
 package meter
 
-import "time"
+import (
+	"time"
+
+	"github.com/catga/catga-go/routing/stats"
+)
 
 // This file has no clock and does no I/O.
 
@@ -33,7 +37,7 @@ type Runs struct {
 
 // Recent describes the runs that have ended in the last 30 to 40 s.
 type Recent struct {
-	Times    Histogram
+	Times    stats.Histogram
 	Failed   uint64 `json:",omitzero"`
 	IsSteady bool   `json:",omitzero"` // They span more than 10 s.
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // This file finds incidents in the records of jobs. It has no clock and does no I/O.
@@ -54,9 +55,10 @@ func (g jobGroup) plus(one jobGroup) jobGroup {
 	return g
 }
 
-func (g jobGroup) toIncident(problem jobmeter.Problem) JobIncident {
-	in := JobIncident{Jobs: g.jobs, WaitsFor: g.waitsFor}
-	in.Stuck = jobmeter.Stuck{Problem: problem, Example: g.example, Since: g.since}
+func (g jobGroup) toIncident(problem jobmeter.Problem) stats.JobIncident {
+	in := describeIncident("", jobmeter.Incident{Stuck: jobmeter.Stuck{Problem: problem, Example: g.example, Since: g.since}})
+	in.Jobs = g.jobs
+	in.WaitsFor = g.waitsFor
 	return in
 }
 
@@ -158,7 +160,7 @@ func (k *kindCensus) findUnknownSignal() (most jobGroup, found bool) {
 }
 
 // findUnreadSignals reports whether waiting jobs hold a signal that is probably misnamed, or that has the wrong type.
-func (k *kindCensus) findUnreadSignals(now time.Time) (JobIncident, bool) {
+func (k *kindCensus) findUnreadSignals(now time.Time) (stats.JobIncident, bool) {
 	g, found := k.findUnknownSignal()
 	if !found {
 		g = k.undecodable
@@ -168,7 +170,7 @@ func (k *kindCensus) findUnreadSignals(now time.Time) (JobIncident, bool) {
 
 // findUnhandled reports whether jobs have never run although their messages are gone. The caller has found that no node
 // handles the kind as jobs.
-func (k *kindCensus) findUnhandled(work Kind, now time.Time) (JobIncident, bool) {
+func (k *kindCensus) findUnhandled(work stats.KindOverview, now time.Time) (stats.JobIncident, bool) {
 	areMessagesGone := work.Nodes > 0 && work.Waiting+work.Running+work.Retrying < k.unstarted.jobs
 	return k.unstarted.toIncident(jobmeter.JobsUnhandled), areMessagesGone && now.Sub(k.unstarted.since) >= minUnhandledAge
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/policy/retry"
 	"github.com/catga/catga-go/internal/pubsub/groupstate"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // This file decides which failures are more than ordinary retries. It has no clock and does no I/O.
@@ -19,18 +20,6 @@ const (
 	minStreakFailures = 10
 	minStreakAge      = 30 * time.Second
 )
-
-// Failure is a kind or a message that keeps failing. cluster.FailureOverview documents the fields.
-type Failure struct {
-	Kind              string
-	Widespread        bool
-	Since             time.Time
-	Failed, Succeeded int
-	Nodes             []string
-	MessageID         string
-	LastError         string
-	JobID             string
-}
 
 // Retries describes the unfinished messages of a kind that have failed.
 type Retries struct {
@@ -100,12 +89,12 @@ func combineRetries(stored Stored, answers map[string]Answer) map[string]Retries
 }
 
 // findFailures returns at most one failure for each kind, in the order of kinds.
-func findFailures(kinds []Kind, retries map[string]Retries, answers map[string]Answer, now time.Time) (all []Failure) {
+func findFailures(kinds []stats.KindOverview, retries map[string]Retries, answers map[string]Answer, now time.Time) (all []stats.FailureOverview) {
 	for _, k := range kinds {
 		if f, ok := findStreak(k, answers, now); ok {
 			all = append(all, f)
 		} else if m := retries[k.Kind].Longest; retry.IsPersistent(m.Attempts, now.Sub(m.Since)) {
-			all = append(all, Failure{
+			all = append(all, stats.FailureOverview{
 				Kind: k.Kind, Since: m.Since, Failed: m.Attempts, MessageID: m.ID,
 				LastError: cmp.Or(m.LastError, findLastError(k.Kind, m.ID, answers)),
 			})
@@ -115,14 +104,14 @@ func findFailures(kinds []Kind, retries map[string]Retries, answers map[string]A
 }
 
 // findStreak combines the streaks of the nodes, and reports whether they make the kind a failing one.
-func findStreak(k Kind, answers map[string]Answer, now time.Time) (Failure, bool) {
+func findStreak(k stats.KindOverview, answers map[string]Answer, now time.Time) (stats.FailureOverview, bool) {
 	var lastSuccess, lastFailure time.Time
 	for _, a := range answers {
 		if at := a.Failures[k.Kind].LastSuccess; at.After(lastSuccess) {
 			lastSuccess = at
 		}
 	}
-	f, several := Failure{Kind: k.Kind, Widespread: true, Since: now}, false
+	f, several := stats.FailureOverview{Kind: k.Kind, Widespread: true, Since: now}, false
 	for node, a := range answers {
 		own := a.Failures[k.Kind]
 		s := own.Streak

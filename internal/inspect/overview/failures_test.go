@@ -5,10 +5,11 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 func TestEstimatesApplyOnlyToRetriesThatWereNotCounted(t *testing.T) {
-	report := Report{Kinds: []meter.Stats{{Kind: "k", Retrying: 9}}}
+	report := stats.Report{Kinds: []stats.KindStats{{Kind: "k", Retrying: 9}}}
 	answer := Answer{Report: report, Retries: map[string]Retries{"k": {Messages: 1}}}
 	for _, c := range []struct {
 		name    string
@@ -48,7 +49,7 @@ func TestStreaksOfSeveralNodes(t *testing.T) {
 		answers := map[string]Answer{
 			"a": {Failures: map[string]meter.Failures{"k": c.a}}, "b": {Failures: map[string]meter.Failures{"k": c.b}},
 		}
-		if f, got := findStreak(Kind{Kind: "k", Retrying: c.retrying}, answers, now); got != c.want {
+		if f, got := findStreak(stats.KindOverview{Kind: "k", Retrying: c.retrying}, answers, now); got != c.want {
 			t.Errorf("%s: failing is %v, want %v: %+v", c.name, got, c.want, f)
 		}
 	}

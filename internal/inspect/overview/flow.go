@@ -8,6 +8,7 @@ import (
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // This file has no clock and does no I/O.
@@ -15,7 +16,7 @@ import (
 // Listed is how many lanes, long keys and failing keys an overview lists for each kind.
 const Listed = 10
 
-// Flow is the state of a kind's flow control. cluster.FlowOverview documents the fields.
+// Flow is the state of a kind's flow control. Nodes exchange it as JSON, and stats.FlowOverview documents the fields.
 type Flow struct {
 	Kind, Dispatcher   string
 	Rate, ClusterLimit int
@@ -30,17 +31,17 @@ type Flow struct {
 	NewestAssigned time.Time `json:",omitzero"`
 }
 
-// Lane is the state of one lane. cluster.LaneOverview documents the fields.
+// Lane is the state of one lane. Nodes exchange it as JSON, and stats.LaneOverview documents the fields.
 type Lane struct {
 	Lane    string
 	Waiting waiting.Backlog
 	Running int
-	Limit   flow.LaneLimit
+	Limit   stats.LaneLimit
 	Full    bool
 	Held    waiting.Hold
 }
 
-// Key is the state of one key. cluster.KeyOverview documents the fields.
+// Key is the state of one key. Nodes exchange it as JSON, and stats.KeyOverview documents the fields.
 type Key struct {
 	Kind, Key             string
 	Waiting               waiting.Backlog
@@ -106,9 +107,9 @@ func combineFlows(work waiting.Backlogs, answers map[string]Answer) (all []Flow)
 	}
 	for kind, f := range flows {
 		if f.Waiting.Messages > 0 {
-			f.Held = waiting.Hold{By: waiting.Slots, Since: f.Waiting.Oldest}
+			f.Held = waiting.Hold{By: stats.BottleneckSlots, Since: f.Waiting.Oldest}
 			if f.ClusterLimit <= countActiveSlots(kind, answers) {
-				f.Held.By = waiting.ClusterLimit
+				f.Held.By = stats.BottleneckClusterLimit
 			}
 			flows[kind] = f
 		}
@@ -169,7 +170,7 @@ func countActiveSlots(kind string, answers map[string]Answer) (slots int) {
 
 // addFullPools names the SharedLimit as the bottleneck of each backlog for which no node has a slot, unless another limit
 // holds that backlog back. The flows stay sorted by kind.
-func addFullPools(flows []Flow, kinds []Kind, answers map[string]Answer) []Flow {
+func addFullPools(flows []Flow, kinds []stats.KindOverview, answers map[string]Answer) []Flow {
 	fullNodes := map[string]int{}
 	for _, a := range answers {
 		for _, kind := range a.FullPools {
@@ -186,9 +187,38 @@ func addFullPools(flows []Flow, kinds []Kind, answers map[string]Answer) []Flow 
 			flows = slices.Insert(flows, at, Flow{Kind: k.Kind, Waiting: backlog, Running: k.Running})
 		}
 		f := &flows[at]
-		if by := f.Held.By; by == "" || by == waiting.Slots || by == waiting.ClusterLimit && f.Running < f.ClusterLimit {
-			f.Held = f.Held.Next(waiting.SharedLimit, k.Oldest)
+		if by := f.Held.By; by == "" || by == stats.BottleneckSlots || by == stats.BottleneckClusterLimit && f.Running < f.ClusterLimit {
+			f.Held = f.Held.Next(stats.BottleneckSharedLimit, k.Oldest)
 		}
 	}
 	return flows
+}
+
+// describeFlows returns the public form of the flows that the nodes have reported.
+func describeFlows(flows []Flow) (all []stats.FlowOverview) {
+	for _, f := range flows {
+		is := stats.FlowOverview{
+			Kind: f.Kind, Dispatcher: f.Dispatcher, Rate: f.Rate, Per: f.Per, ClusterLimit: f.ClusterLimit,
+			Waiting: f.Waiting.Messages, Running: f.Running, Paused: f.Paused, Lanes: f.Lanes,
+			HeldBy: f.Held.By, HeldSince: f.Held.Since, Unlimited: f.Unlimited,
+		}
+		for _, l := range f.Largest {
+			is.Largest = append(is.Largest, stats.LaneOverview{
+				Lane: l.Lane, Waiting: l.Waiting.Messages, Running: l.Running, Oldest: l.Waiting.Oldest,
+				Limit: l.Limit, Full: l.Full, HeldBy: l.Held.By, HeldSince: l.Held.Since,
+			})
+		}
+		all = append(all, is)
+	}
+	return all
+}
+
+func describeKeys(keys []Key) (all []stats.KeyOverview) {
+	for _, k := range keys {
+		all = append(all, stats.KeyOverview{
+			Kind: k.Kind, Key: k.Key, Waiting: k.Waiting.Messages, Oldest: k.Waiting.Oldest, Attempts: k.Attempts,
+			MessageID: k.MessageID, FailingSince: k.FailingSince, RetryAt: k.RetryAt, LastError: k.LastError,
+		})
+	}
+	return all
 }

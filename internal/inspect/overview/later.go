@@ -16,6 +16,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // The subject of a retry does not name its kind, so retries are counted by reading them. These limits bound that cost for
@@ -56,7 +57,7 @@ func (r laterReader) readRetries(ctx context.Context) (all map[string]Retries, h
 			defer mu.Unlock()
 			hasMore = hasMore || !complete
 			for _, stored := range copies {
-				if m, ok := waiting.InLater(r.names, stored); ok && m.State() == waiting.Retrying {
+				if m, ok := waiting.InLater(r.names, stored); ok && m.State() == stats.QueuedRetrying {
 					var t waiting.Tally
 					t.Add(m)
 					all[m.Kind] = all[m.Kind].Plus(RetriesOf(t))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/waiting"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // The backlog consists of the messages in the work queues, and the keyed messages that are not running.
@@ -20,14 +21,14 @@ func TestOverviewAddsUp(t *testing.T) {
 		Mail: waiting.Backlogs{"a": {Messages: 2}},
 		Dead: map[string]int{"dead": 4},
 	}, map[string]Answer{
-		"b": {Report: Report{Node: "b", Kinds: []meter.Stats{{Kind: "both", InFlight: 1, Places: 2, Paused: true}}}, Keyed: waiting.Backlogs{"both": {Messages: 5, Oldest: first}}},
+		"b": {Report: stats.Report{Node: "b", Kinds: []stats.KindStats{{Kind: "both", InFlight: 1, Places: 2, Paused: true}}}, Keyed: waiting.Backlogs{"both": {Messages: 5, Oldest: first}}},
 		"a": {
-			Report:  Report{Node: "a", Kinds: []meter.Stats{{Kind: "both", InFlight: 3, Places: 2}}},
+			Report:  stats.Report{Node: "a", Kinds: []stats.KindStats{{Kind: "both", InFlight: 3, Places: 2}}},
 			Retries: map[string]Retries{"both": {Messages: 1}},
 			Keyed:   waiting.Backlogs{"both": {Messages: 1, Oldest: later}, "runs": {Messages: 2, Oldest: first}}, KeyedRuns: map[string]int{"both": 2, "runs": 2},
 		},
 	}, map[string]error{"c": errors.New("no answer")}, later)
-	want := []Kind{
+	want := []stats.KindOverview{
 		{Kind: "both", Waiting: 7, Oldest: first, Running: 4, Places: 4, Retrying: 1, Nodes: 2, Paused: 1},
 		{Kind: "dead", Dead: 4},
 		{Kind: "unhandled", Waiting: 1, Oldest: first},
@@ -42,17 +43,17 @@ func TestOverviewAddsUp(t *testing.T) {
 
 // The history of a kind includes the keyed backlogs of all dispatchers, also of those that do not handle it.
 func TestHistoryIncludesKeyedBacklog(t *testing.T) {
-	series := func(waiting uint64, waited time.Duration) []meter.Point {
-		points := make([]meter.Point, meter.PastSteps)
-		points[7] = meter.Point{Waiting: waiting, Waited: waited}
+	series := func(waiting uint64, waited time.Duration) []stats.Point {
+		points := make([]stats.Point, meter.PastSteps)
+		points[7] = stats.Point{Waiting: waiting, Waited: waited}
 		return points
 	}
-	history := map[string]map[string][]meter.Point{"a": {"k": series(5, time.Second)}, "b": {}}
+	history := map[string]map[string][]stats.Point{"a": {"k": series(5, time.Second)}, "b": {}}
 	addKeyedBacklog(history, map[string]Answer{
-		"a": {Report: Report{Kinds: []meter.Stats{{Kind: "k"}}}, KeyedPast: map[string][]meter.Point{"k": series(100, 0)}},
-		"b": {KeyedPast: map[string][]meter.Point{"k": series(20, time.Hour), "unhandled": series(3, time.Minute)}},
+		"a": {Report: stats.Report{Kinds: []stats.KindStats{{Kind: "k"}}}, KeyedPast: map[string][]stats.Point{"k": series(100, 0)}},
+		"b": {KeyedPast: map[string][]stats.Point{"k": series(20, time.Hour), "unhandled": series(3, time.Minute)}},
 	})
-	want := map[string]map[string][]meter.Point{
+	want := map[string]map[string][]stats.Point{
 		"a": {"k": series(125, time.Hour)}, "b": {"unhandled": series(3, time.Minute)},
 	}
 	if !reflect.DeepEqual(history, want) {
@@ -91,9 +92,9 @@ func TestUnackedMessagesThatNoNodeHoldsAreBacklog(t *testing.T) {
 		Mail:        waiting.Backlogs{"a": {}, "gone": {Messages: 1}},
 		UnackedMail: waiting.Backlogs{"a": {Messages: 2}, "gone": {Messages: 2}},
 	}, map[string]Answer{
-		"a": {Report: Report{Kinds: []meter.Stats{{Kind: "paused"}, {Kind: "busy", InFlight: 2}, {Kind: "started", InFlight: 1}}}},
+		"a": {Report: stats.Report{Kinds: []stats.KindStats{{Kind: "paused"}, {Kind: "busy", InFlight: 2}, {Kind: "started", InFlight: 1}}}},
 	}, nil, later)
-	want := []Kind{
+	want := []stats.KindOverview{
 		{Kind: "abandoned", Waiting: 3, Oldest: first},
 		{Kind: "busy", Waiting: 1, Oldest: later, Running: 2, Nodes: 1},
 		{Kind: "paused", Waiting: 5, Oldest: first, Nodes: 1},
@@ -112,10 +113,10 @@ func TestWorkThatWaitsOnANodeIsBacklog(t *testing.T) {
 		Work:        waiting.Backlogs{"busy": {Messages: 1, Oldest: later}, "starved": {}},
 		UnackedWork: waiting.Backlogs{"busy": {Messages: 3, Oldest: first}, "starved": {Messages: 2, Oldest: first}},
 	}, map[string]Answer{"a": {
-		Report: Report{Kinds: []meter.Stats{{Kind: "busy", InFlight: 1}, {Kind: "pulling"}, {Kind: "starved"}}},
+		Report: stats.Report{Kinds: []stats.KindStats{{Kind: "busy", InFlight: 1}, {Kind: "pulling"}, {Kind: "starved"}}},
 		Work:   waiting.Backlogs{"busy": {Messages: 2, Oldest: first}, "pulling": {Messages: 1, Oldest: first}, "starved": {Messages: 2, Oldest: first}},
 	}}, nil, later)
-	want := []Kind{
+	want := []stats.KindOverview{
 		{Kind: "busy", Waiting: 3, Oldest: first, Running: 1, Nodes: 1},
 		{Kind: "pulling", Waiting: 1, Oldest: first, Nodes: 1},
 		{Kind: "starved", Waiting: 2, Oldest: first, Nodes: 1},

@@ -5,10 +5,11 @@ import (
 	"slices"
 
 	"github.com/catga/catga-go/internal/inspect/spreads"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // summarizeSpreads returns the spreads that the members have reported, sorted by name.
-func summarizeSpreads(replies map[string]reply) (all []spreads.Summary) {
+func summarizeSpreads(replies map[string]reply) (all []stats.SpreadOverview) {
 	byName := map[string]map[string]spreads.Report{}
 	for node, r := range replies {
 		for name, report := range r.Spreads {
@@ -24,15 +25,12 @@ func summarizeSpreads(replies map[string]reply) (all []spreads.Summary) {
 	return all
 }
 
-// FailingElection has the fields of cluster.FailingElection, which describes them.
-type FailingElection struct{ Name, Node, LastError string }
-
 // listFailingElections returns one entry for each election, sorted by name.
-func listFailingElections(replies map[string]reply) (all []FailingElection) {
-	byName := map[string]FailingElection{}
+func listFailingElections(replies map[string]reply) (all []stats.FailingElection) {
+	byName := map[string]stats.FailingElection{}
 	for _, node := range slices.Sorted(maps.Keys(replies)) {
 		for name, text := range replies[node].FailingLeads {
-			byName[name] = FailingElection{name, node, text}
+			byName[name] = stats.FailingElection{Name: name, Node: node, LastError: text}
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {

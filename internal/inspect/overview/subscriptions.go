@@ -11,13 +11,8 @@ import (
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/stats"
 )
-
-// Subscription is the state of one subscription of a consumer group.
-type Subscription struct {
-	groupstate.Lag
-	Nodes, Paused int // as in Kind
-}
 
 // readLags returns the lag of every subscription. A cluster without consumer groups needs no access to their stream.
 func readLags(ctx context.Context, nc *nats.Conn, cluster string, answers map[string]Answer) ([]groupstate.Lag, error) {
@@ -37,13 +32,16 @@ func readLags(ctx context.Context, nc *nats.Conn, cluster string, answers map[st
 }
 
 // withSubscriptions adds the subscriptions to an overview, and their unstarted events to the backlog of their kinds.
-func (o Overview) withSubscriptions(lags []groupstate.Lag) Overview {
+func (o Snapshot) withSubscriptions(lags []groupstate.Lag) Snapshot {
 	for _, l := range lags {
-		i, found := slices.BinarySearchFunc(o.Kinds, l.Kind, func(k Kind, name string) int { return cmp.Compare(k.Kind, name) })
+		i, found := slices.BinarySearchFunc(o.Kinds, l.Kind, func(k stats.KindOverview, name string) int { return cmp.Compare(k.Kind, name) })
 		if !found && l.Events > 0 {
-			o.Kinds, found = slices.Insert(o.Kinds, i, Kind{Kind: l.Kind}), true
+			o.Kinds, found = slices.Insert(o.Kinds, i, stats.KindOverview{Kind: l.Kind}), true
 		}
-		s := Subscription{Lag: l}
+		s := stats.SubscriptionOverview{
+			Group: l.Group, Pattern: l.Pattern, Stream: l.Stream, Kind: l.Kind, Lag: l.Events, Oldest: l.Oldest, Expires: l.Expires,
+			HeadroomBytes: l.Headroom, RetentionUsed: l.Used, Lost: l.Lost, LostAt: l.LostAt, Err: l.Err,
+		}
 		if found {
 			k := &o.Kinds[i]
 			r := o.retries[l.Kind]
@@ -55,8 +53,8 @@ func (o Overview) withSubscriptions(lags []groupstate.Lag) Overview {
 			if w := (waiting.Backlog{Messages: k.Waiting, Oldest: k.Oldest}).Plus(unstarted); w.Messages > 0 {
 				k.Waiting, k.Oldest = w.Messages, w.Oldest
 			}
-			if at := slices.IndexFunc(o.Flows, func(f Flow) bool { return f.Kind == l.Kind }); at >= 0 {
-				o.Flows[at].Waiting, o.Flows[at].Running = unstarted, k.Running
+			if at := slices.IndexFunc(o.Flows, func(f stats.FlowOverview) bool { return f.Kind == l.Kind }); at >= 0 {
+				o.Flows[at].Waiting, o.Flows[at].Running = unstarted.Messages, k.Running
 			}
 			s.Nodes, s.Paused = k.Nodes, k.Paused
 		}

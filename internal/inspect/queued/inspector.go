@@ -11,13 +11,13 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/pace"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // Inspector gives access to the waiting messages of a cluster. All exported fields are required. It is safe for
@@ -137,7 +137,7 @@ func (in *Inspector) RunNow(ctx context.Context, ref string) error {
 		return err
 	}
 	timed, ok := q.(timedQueue)
-	if !ok || m.State == waiting.Ready {
+	if !ok || m.State == stats.QueuedReady {
 		return outcome.Conflict(fmt.Errorf("%w: %s is due and only waits for its turn", outcome.ErrNotDelayed, ref))
 	}
 	in.Jobs.ReportDue(ctx, m.ID, m.Kind, m.Header)

@@ -10,6 +10,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // sparseBatchSize limits the reads in LATER while most of its messages belong to another queue.
@@ -164,7 +165,7 @@ func (q *laterQueue) deleteMessages(ctx context.Context, ms []Message) (int, err
 	var seqs []uint64
 	dueTimes := map[uint64]time.Time{}
 	for _, m := range ms {
-		if seq := q.originalOf(m); m.State == waiting.Ready && seq > 0 {
+		if seq := q.originalOf(m); m.State == stats.QueuedReady && seq > 0 {
 			q.releaseLater(queueName{wire.Mailbox, m.Node}, seq) // The node removes the standby, which it would otherwise store again.
 		} else {
 			seqs = append(seqs, m.Seq)

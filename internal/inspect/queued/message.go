@@ -11,17 +11,19 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/encoding/headers"
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // Message is a message that is waiting.
 type Message struct {
 	read.Message
 	Ref                             string
-	State                           waiting.State
+	State                           stats.QueuedState
 	Kind, ID, Key, Lane, Node, From string
 	Failures                        int
 	Sent, Due                       time.Time
@@ -43,29 +45,28 @@ func (m *Message) setState(e waiting.Entry) {
 	m.LastError = e.LastError
 }
 
-// Filter selects the messages that match all of its non-zero fields. cluster.QueuedFilter documents them.
-type Filter struct {
-	Kind, Key, Lane, Node, ID string
-	Group                     string
-	State                     waiting.State
-	Header                    map[string]string
-	SentBefore                time.Time
-	After                     string
-	Limit                     int
-	All                       bool
-	Progress                  func(Progress)
+// Describe returns the public form of the message.
+func (m Message) Describe() stats.QueuedMessage {
+	user := headers.OfUser(m.Header)
+	delete(user, headers.ContentType)
+	name := m.Kind
+	if m.Group != "" {
+		name = m.Header.Get(wire.HeaderEvent)
+	}
+	return stats.QueuedMessage{
+		Ref: m.Ref, State: m.State, Kind: m.Kind, Group: m.Group, ID: m.ID, Key: m.Key, Lane: m.Lane, Node: m.Node,
+		From: m.From, Failures: m.Failures, Sent: m.Sent, Due: m.Due, Header: user,
+		Message: stats.Raw{Name: name, ContentType: m.Header.Get(headers.ContentType), Data: m.Data},
+	}
 }
 
-// Progress reports how far a search has come.
-type Progress struct {
-	Scanned, Matched int
-	Cursor           string
-}
+// Filter adds the matching to the public filter.
+type Filter stats.QueuedFilter
 
 // normalize accepts a state and a kind as people type them. A blank value stays, so that it is refused instead of matching
 // everything. IDs, keys and lanes stay too, because their spaces count, and a purge must not guess.
 func (f *Filter) normalize() {
-	f.State = cmp.Or(waiting.State(strings.ToLower(strings.TrimSpace(string(f.State)))), f.State)
+	f.State = cmp.Or(stats.QueuedState(strings.ToLower(strings.TrimSpace(string(f.State)))), f.State)
 	f.Kind = cmp.Or(strings.TrimSpace(f.Kind), f.Kind)
 }
 
@@ -81,15 +82,15 @@ func (f *Filter) check() error {
 	if f.Node != "" {
 		problems = append(problems, wire.CheckNode(f.Node))
 	}
-	if !slices.Contains([]waiting.State{"", waiting.Ready, waiting.Delayed, waiting.Retrying}, f.State) {
+	if !slices.Contains([]stats.QueuedState{"", stats.QueuedReady, stats.QueuedDelayed, stats.QueuedRetrying}, f.State) {
 		problems = append(problems, fmt.Errorf("unknown state %.40q: use %s, %s or %s",
-			f.State, waiting.Ready, waiting.Delayed, waiting.Retrying))
+			f.State, stats.QueuedReady, stats.QueuedDelayed, stats.QueuedRetrying))
 	}
 	if f.Limit < 0 {
 		problems = append(problems, fmt.Errorf("the limit is %d: use 1 or more, or 0 for none", f.Limit))
 	}
-	if f.After != "" {
-		_, err := parseCursor(f.After)
+	if f.Cursor != "" {
+		_, err := parseCursor(f.Cursor)
 		problems = append(problems, err)
 	}
 	return outcome.Invalid(errors.Join(problems...))

@@ -11,13 +11,13 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // maxConcurrentWrites is low because other requests to JetStream wait behind the writes that are in flight.
@@ -43,7 +43,7 @@ func (s *scan) drop(ctx context.Context, q queue, ms []Message) (int, error) {
 			s.refusal = report.Refusal
 		case report.Keep:
 			canceled++
-			if timed, ok := q.(timedQueue); ok && m.State != waiting.Ready {
+			if timed, ok := q.(timedQueue); ok && m.State != stats.QueuedReady {
 				s.undoing = append(s.undoing, timedMessage{timed, m})
 			}
 		default:
@@ -65,7 +65,7 @@ func (s *scan) dropBatch(ctx context.Context, q queue, b batch) (dropped int, er
 	}
 	var ready []Message
 	for _, m := range b.waiting {
-		if m.Data = nil; m.State == waiting.Ready {
+		if m.Data = nil; m.State == stats.QueuedReady {
 			ready = append(ready, m)
 		} else {
 			s.blockers = append(s.blockers, m)

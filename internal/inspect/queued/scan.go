@@ -9,12 +9,12 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 const (
@@ -52,7 +52,7 @@ type scan struct {
 	filter             Filter
 	counting, dropping bool
 	downstream         bool // see run
-	progress           Progress
+	progress           stats.QueuedProgress
 
 	infos       map[wire.Stream]*jetstream.StreamInfo // as first seen, so that a scan ends although messages keep arriving
 	release     map[queueName][]uint64                // see releaseHeld
@@ -75,8 +75,8 @@ func (s *scan) run(ctx context.Context, visit func(queue, batch) (bool, error)) 
 	if err := s.filter.check(); err != nil {
 		return err
 	}
-	from, _ := parseCursor(s.filter.After)
-	s.downstream = from.downstream || s.isUrgent() && s.filter.After == "" && s.filter.Limit == 0
+	from, _ := parseCursor(s.filter.Cursor)
+	s.downstream = from.downstream || s.isUrgent() && s.filter.Cursor == "" && s.filter.Limit == 0
 	order := families()
 	if s.downstream {
 		slices.Reverse(order)
@@ -107,7 +107,7 @@ func (s *scan) run(ctx context.Context, visit func(queue, batch) (bool, error)) 
 // listParts returns the queues of a family that can hold matches, sorted.
 func (s *scan) listParts(ctx context.Context, family wire.Family) ([]string, error) {
 	f := &s.filter
-	ready := allows(f.State, waiting.Ready)
+	ready := allows(f.State, stats.QueuedReady)
 	switch {
 	case family == wire.EventLog:
 		return s.listSubscriptions(ctx)
@@ -123,7 +123,7 @@ func (s *scan) listParts(ctx context.Context, family wire.Family) ([]string, err
 		return []string{strconv.Itoa(wire.PartitionOf(f.Key))}, nil
 	case family == wire.Keyed && f.Node == "" && f.Lane == "":
 		return s.listStored(ctx, wire.Keys, family, "")
-	case family == wire.Due && ready, family == retryFamily, family == delayedFamily && allows(f.State, waiting.Delayed):
+	case family == wire.Due && ready, family == retryFamily, family == delayedFamily && allows(f.State, stats.QueuedDelayed):
 		return []string{""}, nil
 	}
 	return nil, nil

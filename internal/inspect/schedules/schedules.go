@@ -2,38 +2,45 @@
 package schedules
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/catga/catga-go/internal/inspect/vitals"
+	"github.com/catga/catga-go/routing"
 )
 
-// Description is the JSON form of a schedule.
+// Description is the JSON form of a [routing.Schedule], which describes the fields.
 type Description struct {
-	Name string    `json:"name,omitempty"` // customer data, like the key or lane in To
-	Spec string    `json:"spec"`
-	Zone string    `json:"zone"`
-	Kind string    `json:"kind"`
-	To   string    `json:"to,omitempty"` // the target as in Go code
-	Last time.Time `json:"last,omitzero"`
-	Next time.Time `json:"next,omitzero"`
-	// Finished is dashboard.Schedule.Finished.
-	Finished time.Time `json:"finished,omitzero"`
-	Paused   bool      `json:"paused,omitempty"`
-	// DeclaredBy is the node that has created the schedule or last changed its declaration.
-	DeclaredBy string `json:"declared_by,omitempty"`
-	// Updated is when the schedule was last stored: by that node, by a pause or a resume, or to adjust or restart its ticks.
-	Updated time.Time `json:"updated,omitzero"`
-
-	SkipIfBusy bool `json:"-"`
+	Name       string    `json:"name"`
+	Spec       string    `json:"spec"`
+	Zone       string    `json:"zone"`
+	Kind       string    `json:"kind"`
+	To         string    `json:"to,omitempty"` // the target as in Go code, whose key or lane is customer data
+	Last       time.Time `json:"last,omitzero"`
+	Next       time.Time `json:"next,omitzero"`
+	Finished   time.Time `json:"finished,omitzero"`
+	Paused     bool      `json:"paused,omitempty"`
+	DeclaredBy string    `json:"declared_by,omitempty"`
+	Updated    time.Time `json:"updated,omitzero"`
 }
 
-// EstimateFinished sets Finished for the schedules that do not record it, from the latest success of their kind.
-func EstimateFinished(all []Description, symptoms vitals.Symptoms, now time.Time) {
-	for i, s := range all {
+// Describe returns the JSON form of schedules. If one does not record Finished, that is the latest success of its kind.
+func Describe(schedules []routing.Schedule, symptoms vitals.Symptoms, now time.Time) []Description {
+	all := make([]Description, len(schedules))
+	for i, s := range schedules {
+		all[i] = Description{
+			Name: s.Name, Spec: s.Spec, Zone: s.Zone, Kind: s.Message.Name, Paused: s.Paused, DeclaredBy: s.DeclaredBy,
+			Last: s.Last.UTC(), Next: s.Next.UTC(), Finished: s.Finished.UTC(), Updated: s.Updated.UTC(),
+		}
+		if s.To != nil {
+			all[i].To = fmt.Sprint(s.To)
+		}
+
 		// The successes during a pause are those of other senders.
 		isRunning := !s.Last.IsZero() && !s.Paused
-		if w := symptoms.Work[s.Kind]; w.HasSucceeded && isRunning && !s.SkipIfBusy {
+		if w := symptoms.Work[s.Message.Name]; w.HasSucceeded && isRunning && !s.SkipIfBusy {
 			all[i].Finished = now.Add(-w.SinceSuccess).UTC()
 		}
 	}
+	return all
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // This file has no clock and does no I/O.
@@ -22,23 +24,9 @@ type Report struct {
 	LastError   string   `json:",omitempty"`
 }
 
-// Summary has the fields of cluster.SpreadOverview, which describes them.
-type Summary struct {
-	Name            string
-	Keys            int
-	Listed, Running map[string]int
-	ListsDiffer     bool
-	Blocked         int
-	BlockedKey      string
-	Failing         int
-	FailingKey      string
-	FailingNode     string
-	LastError       string
-}
-
 // Summarize combines the reports of one spread, which are indexed by node ID.
-func Summarize(name string, reports map[string]Report) Summary {
-	s := Summary{Name: name, Listed: map[string]int{}, Running: map[string]int{}, ListsDiffer: lackCommonList(reports)}
+func Summarize(name string, reports map[string]Report) stats.SpreadOverview {
+	s := stats.SpreadOverview{Name: name, Listed: map[string]int{}, Running: map[string]int{}, ListsDiffer: lackCommonList(reports)}
 	for _, node := range slices.Sorted(maps.Keys(reports)) {
 		r := reports[node]
 		s.Keys = max(s.Keys, r.Keys)

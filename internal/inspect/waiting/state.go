@@ -6,16 +6,10 @@
 // The package has no clock and does no I/O.
 package waiting
 
-import "time"
+import (
+	"time"
 
-// State says why a message is waiting.
-type State string
-
-// The states.
-const (
-	Ready    State = "ready"    // It waits for its turn.
-	Delayed  State = "delayed"  // It waits for its due time, or is snoozed.
-	Retrying State = "retrying" // It waits for the end of a backoff.
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // Entry holds the facts that decide the state of an unfinished message. Dispatchers send it as JSON.
@@ -30,23 +24,23 @@ type Entry struct {
 }
 
 // State returns why the message is waiting, provided that it has not started.
-func (e Entry) State() State {
+func (e Entry) State() stats.QueuedState {
 	switch {
 	case e.Assigned, e.Due.IsZero():
-		return Ready
+		return stats.QueuedReady
 	case e.Failures == 0:
-		return Delayed
+		return stats.QueuedDelayed
 	}
-	return Retrying
+	return stats.QueuedRetrying
 }
 
 // Query selects waiting messages of a dispatcher. Empty fields match everything.
 type Query struct {
-	After uint64 `json:"after,omitempty"`
-	Limit int    `json:"limit"`
-	Kind  string `json:"kind,omitempty"`
-	Key   []byte `json:"key,omitempty"` // The key or lane. JSON would alter a string that is not UTF-8.
-	State State  `json:"state,omitempty"`
+	After uint64            `json:"after,omitempty"`
+	Limit int               `json:"limit"`
+	Kind  string            `json:"kind,omitempty"`
+	Key   []byte            `json:"key,omitempty"` // The key or lane. JSON would alter a string that is not UTF-8.
+	State stats.QueuedState `json:"state,omitempty"`
 }
 
 // Matches reports whether q selects a message with the given kind and key.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // Message is an Entry with the details that an overview reports.
@@ -30,9 +31,9 @@ func (t *Tally) Add(m Message) {
 		if m.Stored.After(t.NewestAssigned) {
 			t.NewestAssigned = m.Stored
 		}
-	case m.State() == Ready:
+	case m.State() == stats.QueuedReady:
 		t.Ready = t.Ready.Plus(Backlog{1, m.Stored})
-	case m.State() == Delayed:
+	case m.State() == stats.QueuedDelayed:
 		t.Delayed++
 	default:
 		t.Retrying++

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // MaxLane is the maximum length of a lane's name in bytes.
@@ -22,22 +23,11 @@ const MaxLane = 256
 type Limits struct {
 	Rate    int // handler starts per Per in the whole cluster; 0 means unlimited
 	Per     time.Duration
-	PerLane func(lane string) LaneLimit // nil if the lanes have no limits of their own
+	PerLane func(lane string) stats.LaneLimit // nil if the lanes have no limits of their own
 }
 
-// LaneLimit has the fields of cluster.LaneLimit, which documents them.
-type LaneLimit struct {
-	Concurrency int
-	Rate        int
-	Per         time.Duration
-	Burst       int
-	Weight      int
-	MaxBacklog  int
-	Paused      bool
-}
-
-// Check returns an error if a field is negative.
-func (l LaneLimit) Check() error {
+// CheckLaneLimit returns an error if a field is negative.
+func CheckLaneLimit(l stats.LaneLimit) error {
 	if min(l.Concurrency, l.Rate, l.Burst, l.Weight, l.MaxBacklog) < 0 || l.Per < 0 {
 		return fmt.Errorf("the limit %+v has a negative field: use 0 for the default", l)
 	}

@@ -57,9 +57,6 @@ func (b Bounds) RemovedAfter(seq uint64) int {
 	return int(b.Gone - seq)
 }
 
-// RiskThreshold is the [Retention.Used] from which on a subscription is at risk of losing events.
-const RiskThreshold = 0.5
-
 // UsableShare is the share of the stream of events from which on history is removed, and publishers may have to wait.
 const UsableShare = 7.0 / 8
 

@@ -16,6 +16,7 @@ import (
 	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // The server republishes every event as a core NATS message; this is the feed. The feed is at most once, so a message
@@ -280,7 +281,7 @@ func (d *dispatcher) handleBounds(b groupstate.Bounds) error {
 	}
 	for s, e := range d.oldest() {
 		r := b.RetentionOf(e.seq, time.Unix(0, e.stored))
-		if r.Used >= groupstate.RiskThreshold && d.mayLog("risk", s.kind) {
+		if r.Used >= stats.RiskThreshold && d.mayLog("risk", s.kind) {
 			d.Store.Log.Warn("a consumer group is far behind, and will stop publishers or lose events to retention: "+
 				"fix or scale its handlers, or raise the limits of the stream",
 				"kind", s.kind, "stream", d.stored.StreamOf(d.reader), "age", d.clock.Since(time.Unix(0, e.stored)),

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/inspect/overview"
-	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/routing/internal/msgstore"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // newOfflineDispatcher returns a dispatcher with one subscription and no connection, and its log.
@@ -87,7 +87,7 @@ func TestAStallByBackoffsIsReported(t *testing.T) {
 		a := overview.Answer{Retries: map[string]overview.Retries{}}
 		d.dirty = true // There is no checkpoint to report.
 		d.reportSubscriptions(&a, time.Now())
-		if flows := a.Flows; (len(flows) > 0) != stalled || stalled && flows[0].Held.By != waiting.Backoff {
+		if flows := a.Flows; (len(flows) > 0) != stalled || stalled && flows[0].Held.By != stats.BottleneckBackoff {
 			t.Errorf("with %d events in backoff, the flows are %+v", s.retrying, flows)
 		}
 		if d.warnOfStalls(); strings.Count(log.String(), "starts no new events") != warnings {

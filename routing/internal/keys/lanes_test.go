@@ -10,6 +10,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/policy/flow"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // laneModel plays a random history of one kind's lanes against the parts of the dispatcher that do no I/O.
@@ -47,9 +48,9 @@ func (w *laneModel) work(n int) {
 	s := w.d.lanes
 	for _, l := range s.unresolved {
 		if l.name == "lane-0" {
-			s.setLimit(l, flow.LaneLimit{Rate: 1, Per: time.Hour}, w.now)
+			s.setLimit(l, stats.LaneLimit{Rate: 1, Per: time.Hour}, w.now)
 		} else {
-			s.setLimit(l, flow.LaneLimit{Weight: 1 + w.IntN(9)}, w.now)
+			s.setLimit(l, stats.LaneLimit{Weight: 1 + w.IntN(9)}, w.now)
 		}
 	}
 	s.unresolved = nil
@@ -173,7 +174,7 @@ func TestHeavyLaneOvertakesManyLightOnes(t *testing.T) {
 	q, now, seq := newLaneQueues("k", flow.Rate{}, &keyQueues{}), time.Now(), uint64(0)
 	add := func(name string, weight, messages int) {
 		l := q.forName([]byte(name))
-		q.setLimit(l, flow.LaneLimit{Weight: weight}, now)
+		q.setLimit(l, stats.LaneLimit{Weight: weight}, now)
 		for range messages {
 			seq++
 			q.add(l, waitingMessage{seq: seq}, now)

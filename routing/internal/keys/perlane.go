@@ -8,6 +8,7 @@ import (
 
 	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/risk"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // The function of PerLane is user code that may be slow, hang or panic, so it never runs in the event loop. One goroutine
@@ -36,7 +37,7 @@ type limitCaller struct {
 
 // limitResult is the result of one call.
 type limitResult struct {
-	limit flow.LaneLimit
+	limit stats.LaneLimit
 	err   error
 }
 
@@ -94,7 +95,7 @@ func (d *dispatcher) startCaller(c *limitCaller, list *[]*lane) {
 }
 
 // callPerLane calls f, which may be nil, and turns a panic or an invalid limit into an error.
-func callPerLane(f func(string) flow.LaneLimit, lane string) (r limitResult) {
+func callPerLane(f func(string) stats.LaneLimit, lane string) (r limitResult) {
 	defer func() {
 		if v := recover(); v != nil {
 			r.err = fmt.Errorf("it panicked: %v", v)
@@ -103,7 +104,7 @@ func callPerLane(f func(string) flow.LaneLimit, lane string) (r limitResult) {
 	if f != nil {
 		r.limit = f(lane)
 	}
-	r.err = r.limit.Check()
+	r.err = flow.CheckLaneLimit(r.limit)
 	return r
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 const (
@@ -170,9 +171,9 @@ func (k *Keys) sampleBacklog(ctx context.Context) {
 			})
 			lanes.addUnread(ctx, all, 0)
 		}
-		points := map[string]meter.Point{}
+		points := map[string]stats.Point{}
 		for kind, b := range all {
-			points[kind] = meter.Point{Waiting: uint64(b.Messages), Waited: max(k.clock.Since(b.Oldest), 0)}
+			points[kind] = stats.Point{Waiting: uint64(b.Messages), Waited: max(k.clock.Since(b.Oldest), 0)}
 		}
 		k.history.Record(now, points)
 	}

@@ -9,6 +9,7 @@ import (
 
 	backlog "github.com/catga/catga-go/internal/inspect/queued"
 	"github.com/catga/catga-go/internal/inspect/waiting"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // This file has the operations with which an operator inspects and changes the queues of a partition. Like queues.go,
@@ -31,7 +32,7 @@ func (l *keyQueues) listWaiting(q waiting.Query) waiting.Listing {
 		if q.Matches(head.kind, head.key, first) {
 			found.add(head.seq, first)
 		}
-		for i := head.firstAfter(q.After); i < len(head.rest) && (q.State == "" || q.State == waiting.Ready); i++ {
+		for i := head.firstAfter(q.After); i < len(head.rest) && (q.State == "" || q.State == stats.QueuedReady); i++ {
 			e := waiting.Entry{Seq: head.rest[i].seq, Assigned: i < head.assignedFollowers()}
 			if q.Matches(l.kinds[head.rest[i].kind].name, head.key, e) && !found.add(e.Seq, e) {
 				break

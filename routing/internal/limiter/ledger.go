@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/policy/flow"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // This file has no clock and does no I/O.
@@ -93,7 +93,7 @@ func (l *ledger) record(r report, now time.Time) {
 
 // grant grants as many permits as the limit allows. It returns which limit holds the remaining ones back, if any, and
 // for a rate also when the next permit is due.
-func (l *ledger) grant(now time.Time) (heldBy waiting.Bottleneck, due time.Time) {
+func (l *ledger) grant(now time.Time) (heldBy stats.Bottleneck, due time.Time) {
 	inUse := 0
 	for _, a := range l.accounts {
 		if !a.reported {
@@ -109,10 +109,10 @@ func (l *ledger) grant(now time.Time) (heldBy waiting.Bottleneck, due time.Time)
 			return "", time.Time{}
 		case l.limit.Concurrency > 0 && inUse >= l.limit.Concurrency:
 			l.bucket.Awaited = false
-			return waiting.ClusterLimit, time.Time{}
+			return stats.BottleneckClusterLimit, time.Time{}
 		case l.rate.IsLimited() && due.After(now):
 			l.bucket.Awaited = true
-			return waiting.KindRate, due
+			return stats.BottleneckKindRate, due
 		}
 		l.bucket.Take(l.rate, now)
 		l.accounts[next].Granted++

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/policy/flow"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 func TestMain(m *testing.M) { natstest.Main(m) }
@@ -27,7 +27,7 @@ func TestANewArbiterCountsWhatIsRunning(t *testing.T) {
 		t.Error("a permit was granted before every node had reported")
 	}
 	l.record(report{Token: "b", counts: counts{Asked: 2, Granted: 2}}, now)
-	if by, _ := l.grant(now); l.find("a").Granted != 1 || by != waiting.ClusterLimit {
+	if by, _ := l.grant(now); l.find("a").Granted != 1 || by != stats.BottleneckClusterLimit {
 		t.Errorf("%d permits were granted beside two handlers, held by %q", l.find("a").Granted, by)
 	}
 	l.setNodes([]string{"a"})
@@ -41,7 +41,7 @@ func TestRateSurvivesTheArbiterAndIsRefunded(t *testing.T) {
 	l := newLedger(flow.KindLimit{Rate: 1, Per: time.Minute}, now, "a")
 	l.record(report{Token: "a", counts: counts{Asked: 2}, Idle: new(20 * time.Second)}, now)
 	by, due := l.grant(now)
-	if by != waiting.KindRate || due.Sub(now) != 40*time.Second {
+	if by != stats.BottleneckKindRate || due.Sub(now) != 40*time.Second {
 		t.Fatalf("held by %q for %v, want the rest of the minute", by, due.Sub(now))
 	}
 	l.grant(due)

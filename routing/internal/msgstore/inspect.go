@@ -5,11 +5,11 @@ import (
 	"context"
 
 	"github.com/catga/catga-go/internal/inspect/queued"
-	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // DecodeQueued parses a stored message that is addressed to subject. For a message in LATER, that is not the subject
@@ -19,7 +19,7 @@ func (s *Store) DecodeQueued(m read.Message, subject string) queued.Message {
 	addressed.Subject = subject
 	e := s.Entry(addressed, "")
 	out := queued.Message{
-		Message: m, State: waiting.Ready, Kind: e.Kind, ID: e.ID, Key: m.Header.Get(HeaderKey),
+		Message: m, State: stats.QueuedReady, Kind: e.Kind, ID: e.ID, Key: m.Header.Get(HeaderKey),
 		Lane: flow.LaneOf(m.Header), From: m.Header.Get(wire.HeaderFrom), Failures: e.Failures, Sent: e.Sent,
 		Destination: e.Destination,
 	}

@@ -1,17 +1,13 @@
-package cluster
+package stats
 
-import (
-	"time"
-
-	"github.com/catga/catga-go/internal/inspect/overview"
-)
+import "time"
 
 // Bottleneck names the limit that holds messages back. It is empty if none does.
 type Bottleneck string
 
 // The limits that can hold messages back.
 const (
-	// BottleneckKindRate is the [RateLimit] of the kind.
+	// BottleneckKindRate is the cluster.RateLimit of the kind.
 	BottleneckKindRate Bottleneck = "kind-rate"
 	// BottleneckLaneRate is the LaneLimit.Rate of a lane.
 	BottleneckLaneRate Bottleneck = "lane-rate"
@@ -19,19 +15,19 @@ const (
 	BottleneckLaneConcurrency Bottleneck = "lane-concurrency"
 	// BottleneckLanePaused means that LaneLimit.Paused is set for a lane.
 	BottleneckLanePaused Bottleneck = "lane-paused"
-	// BottleneckClusterLimit is the [ClusterLimit] of the kind.
+	// BottleneckClusterLimit is the cluster.ClusterLimit of the kind.
 	BottleneckClusterLimit Bottleneck = "cluster-limit"
-	// BottleneckSharedLimit means that the [SharedLimit] of the kind is full on every node. Raise it or the kind's [Weight].
+	// BottleneckSharedLimit means that the cluster.SharedLimit of the kind is full on every node. Raise it or the kind's cluster.Weight.
 	BottleneckSharedLimit Bottleneck = "shared-limit"
-	// BottleneckSlots means that all handler slots are busy or paused. Raise [Concurrency], or add nodes.
+	// BottleneckSlots means that all handler slots are busy or paused. Raise cluster.Concurrency, or add nodes.
 	BottleneckSlots Bottleneck = "slots"
-	// BottleneckPerLane means that the function of [PerLane] has not returned a valid limit for a lane yet.
+	// BottleneckPerLane means that the function of cluster.PerLane has not returned a valid limit for a lane yet.
 	BottleneckPerLane Bottleneck = "per-lane"
 	// BottleneckBackoff means that a subscription starts no new events, because 5,000 are snoozed or waiting for a retry.
 	BottleneckBackoff Bottleneck = "backoff"
 )
 
-// FlowOverview is the state of the flow control of a kind that has [RateLimit], [PerLane] or [ClusterLimit]. The kind
+// FlowOverview is the state of the flow control of a kind that has cluster.RateLimit, cluster.PerLane or cluster.ClusterLimit. The kind
 // may be that of a subscription, which has no lanes. Any other kind is listed while [BottleneckBackoff] or
 // [BottleneckSharedLimit] holds it back.
 type FlowOverview struct {
@@ -80,7 +76,7 @@ type LaneOverview struct {
 	HeldSince time.Time
 }
 
-// KeyOverview is the state of a [Key] that has a long queue or whose first message is failing.
+// KeyOverview is the state of a cluster.Key that has a long queue or whose first message is failing.
 type KeyOverview struct {
 	// Kind is the kind of the key's first message.
 	Kind string
@@ -104,30 +100,35 @@ type KeyOverview struct {
 	LastError string `json:"-"`
 }
 
-func convertFlows(flows []overview.Flow) (all []FlowOverview) {
-	for _, f := range flows {
-		is := FlowOverview{
-			Kind: f.Kind, Dispatcher: f.Dispatcher, Rate: f.Rate, Per: f.Per, ClusterLimit: f.ClusterLimit,
-			Waiting: f.Waiting.Messages, Running: f.Running, Paused: f.Paused, Lanes: f.Lanes,
-			HeldBy: Bottleneck(f.Held.By), HeldSince: f.Held.Since, Unlimited: f.Unlimited,
-		}
-		for _, l := range f.Largest {
-			is.Largest = append(is.Largest, LaneOverview{
-				Lane: l.Lane, Waiting: l.Waiting.Messages, Running: l.Running, Oldest: l.Waiting.Oldest,
-				Limit: LaneLimit(l.Limit), Full: l.Full, HeldBy: Bottleneck(l.Held.By), HeldSince: l.Held.Since,
-			})
-		}
-		all = append(all, is)
-	}
-	return all
-}
-
-func convertKeys(keys []overview.Key) (all []KeyOverview) {
-	for _, k := range keys {
-		all = append(all, KeyOverview{
-			Kind: k.Kind, Key: k.Key, Waiting: k.Waiting.Messages, Oldest: k.Waiting.Oldest, Attempts: k.Attempts,
-			MessageID: k.MessageID, FailingSince: k.FailingSince, RetryAt: k.RetryAt, LastError: k.LastError,
-		})
-	}
-	return all
+// LaneLimit holds the limits of one lane of a kind in the whole cluster; see cluster.PerLane. The zero LaneLimit has no limits
+// and the weight 1.
+//
+// A lane with a Concurrency of 1 runs one message at a time, but in no guaranteed order. Unlike a key, it is not blocked
+// by a failing message.
+type LaneLimit struct {
+	// Concurrency is how many handlers of the lane may run concurrently. A message that is waiting for a retry does not
+	// count. Default: no limit.
+	Concurrency int
+	// Rate is how many handlers of the lane may start in each Per, evenly spaced. Retries count. Default: no limit.
+	Rate int
+	// Per is the period of Rate. Default: one second.
+	Per time.Duration
+	// Burst is the size of the token bucket: how many handlers may start together after the lane has been idle. It has no
+	// effect without Rate. Default: 1.
+	Burst int
+	// Weight is the lane's share of the handler slots and of the kind's RateLimit while other lanes compete for them. A
+	// lane with the weight 10 gets ten times the share of one with the weight 1. Weights are per lane, so 1,000 lanes
+	// with the weight 1 together outweigh one lane with the weight 100. Default: 1.
+	Weight int
+	// MaxBacklog is the number of waiting messages at which sends to the lane fail with ErrFull. It is a soft limit:
+	// senders notice within about half a second, and only while a worker is running. Retries, delayed messages and
+	// messages that are already in an outbox are never refused. Default: no limit.
+	MaxBacklog int
+	// Paused keeps the lane's messages from starting, including retries and jobs that resume. A change takes effect within
+	// about a second, and running handlers finish. The messages wait in NATS and do not expire, and sends succeed up to
+	// MaxBacklog. They count as FlowOverview.Paused and not as a backlog of the kind, so they cause no alert.
+	//
+	// Any node of the kind may be the one that calls the function of PerLane, so all of them must know of the pause. If only
+	// handlers without RateLimit and PerLane remain, the messages run after about a minute, and a node logs an error.
+	Paused bool
 }

@@ -1,19 +1,17 @@
-package meter
+package stats
 
 import (
 	"math/bits"
 	"time"
 )
 
-// This file has no clock and does no I/O.
-
 // Histogram counts durations in logarithmic buckets: two per power of two, from 16 µs to one hour. Shorter and longer
 // durations fall into the first and the last bucket. Unlike means and quantiles, the histograms of several nodes can be
 // added.
 type Histogram [56]uint64
 
-// bucketIndex returns the index of the bucket that counts d.
-func bucketIndex(d time.Duration) int {
+// BucketIndex returns the index of the bucket of a [Histogram] that counts d.
+func BucketIndex(d time.Duration) int {
 	v := uint64(max(d/(8*time.Microsecond), 2))
 	power := bits.Len64(v) - 2
 	return min(2*power+int(v>>power&1), len(Histogram{})-1)

@@ -1,13 +1,6 @@
-package cluster
+package stats
 
-import (
-	"maps"
-	"slices"
-	"time"
-
-	"github.com/catga/catga-go/internal/inspect/overview"
-	"github.com/catga/catga-go/internal/job/jobmeter"
-)
+import "time"
 
 // JobStats counts the outcomes of the jobs of one kind.
 //
@@ -36,7 +29,7 @@ type JobStats struct {
 
 // JobIncident is a problem with the jobs of one kind. "jobs_failing" and "signals_missed" describe what the running nodes
 // have seen. The other problems come from the records of the jobs, so they outlast a restart of all nodes. Each call of
-// [Node.Overview] searches those records for up to a second, newest first, and the next one continues the search.
+// Node.Overview searches those records for up to a second, newest first, and the next one continues the search.
 type JobIncident struct {
 	// Kind is the name of the kind.
 	Kind string
@@ -72,52 +65,4 @@ type JobIncident struct {
 	// LastError is the latest error of that job, truncated to 512 bytes. It may quote the job's input, so it is omitted
 	// from JSON.
 	LastError string `json:"-"`
-}
-
-// JobStats returns the outcomes of jobs that this node has counted since [New], sorted by kind. It performs no I/O.
-func (n *Node) JobStats() []JobStats { return convertJobReports(n.router.JobMeter().Reports()) }
-
-func convertJobReports(reports map[string]jobmeter.Report) (all []JobStats) {
-	for _, kind := range slices.Sorted(maps.Keys(reports)) {
-		all = append(all, convertJobCounts(kind, reports[kind].Total))
-	}
-	return all
-}
-
-func convertJobCounts(kind string, c jobmeter.Counts) JobStats {
-	return JobStats{
-		Kind:          kind,
-		Done:          c[jobmeter.Done],
-		Failed:        c[jobmeter.Failed],
-		TimedOut:      c[jobmeter.TimedOut],
-		Rejected:      c[jobmeter.Rejected],
-		Undone:        c[jobmeter.Undone],
-		Canceled:      c[jobmeter.Canceled],
-		FailedSteps:   c[jobmeter.FailedSteps],
-		FailedUndos:   c[jobmeter.FailedUndos],
-		MissedSignals: c[jobmeter.MissedSignals],
-	}
-}
-
-func convertJobIncidents(incidents []overview.JobIncident) (all []JobIncident) {
-	for _, in := range incidents {
-		out := JobIncident{
-			Kind:      in.Kind,
-			Problem:   string(in.Problem),
-			Since:     in.Since.UTC(),
-			Window:    in.Window,
-			Attempts:  in.Attempts,
-			Exhausted: in.Exhausted,
-			Jobs:      in.Jobs,
-			WaitsFor:  in.WaitsFor,
-			JobID:     in.ID,
-			Name:      in.Name,
-			LastError: in.Error,
-		}
-		if in.Window > 0 {
-			out.Recent = convertJobCounts(in.Kind, in.Counts)
-		}
-		all = append(all, out)
-	}
-	return all
 }
