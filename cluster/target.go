@@ -3,27 +3,14 @@ package cluster
 import "github.com/catga/catga-go/routing"
 
 // Target selects the recipients of a message. [Any], [Lane], [Key], [To], [Nodes], [All], [Others], [Topic] and
-// [Subscribers] return targets; other packages cannot implement the interface. It is an alias of [routing.Target]:
-//
-//	type Target interface{ /* unexported methods */ }
+// [Subscribers] return targets; other packages cannot implement the interface. See [routing.Target].
 type Target = routing.Target
 
-// One is a [Target] that resolves to a single node, as [Call] requires. [To] and [Any] return one. It is an alias of
-// [routing.One]:
-//
-//	type One interface {
-//		Target
-//		// unexported methods
-//	}
+// One is a [Target] that resolves to a single node, as [Call] requires. [To] and [Any] return one. See [routing.One].
 type One = routing.One
 
 // Many is a [Target] that resolves to any number of nodes, as [Gather] requires. [All], [Others] and [Nodes] return
-// one. It is an alias of [routing.Many]:
-//
-//	type Many interface {
-//		Target
-//		// unexported methods
-//	}
+// one. See [routing.Many].
 type Many = routing.Many
 
 // To targets the node with the given ID. If that node has crashed, durable messages wait in its mailbox as its

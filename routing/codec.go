@@ -21,15 +21,11 @@ type Codec interface {
 	Unmarshal(data []byte, v any) error
 }
 
-// JSON is the default codec, and the one for a body without a Content-Type. It uses encoding/json, but does not let it
-// change data silently. Encoding fails for a string that is not valid UTF-8, for a struct that holds data but has no
-// exported fields, and for nesting that is too deep to decode. A number that is decoded into an interface and that a
-// float64 cannot hold exactly becomes an int64, a uint64 or a json.Number.
-var JSON Codec = codec.JSON{}
-
-// Bytes is the codec for bodies that are already bytes. It accepts types whose underlying type is []byte, pointers to
-// them, and implementations of encoding.BinaryMarshaler and encoding.BinaryUnmarshaler.
-var Bytes Codec = codec.Bytes{}
+// The built-in codecs, which package cluster describes.
+var (
+	JSON  Codec = codec.JSON{}
+	Bytes Codec = codec.Bytes{}
+)
 
 // Encode encodes m with Config.Codec. A Raw passes through unchanged.
 func (r *Router) Encode(m interface{ Kind() string }) (Raw, error) {

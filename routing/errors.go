@@ -8,8 +8,7 @@ import (
 	"github.com/catga/catga-go/routing/internal/handler"
 )
 
-// RetryAfter wraps err so that the next attempt runs after d instead of after the backoff of the [RetryPolicy]. The
-// failure uses up an attempt like any other. RetryAfter(d, nil) is nil.
+// RetryAfter implements RetryAfter of package cluster.
 func RetryAfter(d time.Duration, err error) error { return handler.RetryAfter(d, err) }
 
 // RetryDelayOf returns the delay of an error that wraps a result of [RetryAfter].

@@ -14,7 +14,7 @@ import (
 	"github.com/catga/catga-go/internal/encoding/exactjson"
 )
 
-// Codec mirrors routing.Codec, which this package cannot import.
+// Codec has the methods of routing.Codec, which this package cannot import.
 type Codec interface {
 	ContentType() string
 	Marshal(v any) ([]byte, error)
