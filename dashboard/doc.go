@@ -18,12 +18,13 @@ package dashboard
 
 // Where things are:
 //
-//   - documents.go: the Source interface and the JSON documents.
-//   - http_*.go: the routes. http_handler.go has the authorization, http_manage.go the routes that need an Inspector,
+//   - documents.go: the JSON documents.
+//   - http_*.go: the routes. http_handler.go has the authorization, http_manage.go the routes that call the node,
 //     http_live.go the event stream, and http_metrics.go the Prometheus endpoint, whose metrics internal/gauges defines.
-//   - inspect*.go: Inspector, the Source for a real cluster. inspect_evidence.go has the data that a State does not encode.
+//   - inspect*.go: Inspector, which reads the cluster. inspect_evidence.go has the data that a State does not encode.
 //   - finding*.go: pure functions that derive totals and findings from a State. finding_codes.go declares each finding with
 //     its check and its causes, and finding_causes.go explains why a backlog waits. format.go formats their texts.
 //   - doctor*.go: presents the findings as health checks, and adds hints.
-//   - web: the static files, which need no build step. Directory checks tests them in a browser.
+//   - web: the static files, which need no build step. Directory checks tests them in a browser, with the cluster of
+//     internal/shop and with recorded responses.
 //   - prometheus: alert rules and a Grafana dashboard.

@@ -34,8 +34,6 @@ func (h *handler) parseDeadSearch(r *http.Request) (f cluster.DeadFilter, err er
 	given := r.URL.Query()
 	if !given.Has("key") && !given.Has("lane") && !given.Has("header") {
 		return f, nil
-	} else if h.inspector == nil { // Another Source would ignore the search, and drop the whole group.
-		return f, errUnsupported
 	}
 	q := h.parseQuery(r, []string{"group", "limit", "before"}, []string{"key", "lane", "header"})
 	name, value, hasValue := strings.Cut(q.text("header"), "=")
@@ -52,7 +50,7 @@ func (h *handler) visibleGroups(r *http.Request, search cluster.DeadFilter) ([]G
 	if search != (cluster.DeadFilter{}) { // parseDeadSearch has required Bodies
 		return h.inspector.findGroups(r.Context(), search)
 	}
-	all, err := h.source.Groups(r.Context())
+	all, err := h.inspector.Groups(r.Context())
 	if err != nil || h.isAllowed(r, Bodies) {
 		return all, err
 	}
@@ -109,7 +107,7 @@ func (h *handler) serveDeadLetters(r *http.Request) (any, error) {
 	}
 	limit = min(limit, maxPageSize)
 	which.Limit = limit + 1 // the extra one reveals whether there is another page
-	letters, err := h.source.Letters(r.Context(), which, before)
+	letters, err := h.inspector.Letters(r.Context(), which, before)
 	if err != nil {
 		return nil, err
 	}
@@ -127,10 +125,8 @@ func (h *handler) serveDeadLetters(r *http.Request) (any, error) {
 
 // readDeadRetention returns for how many milliseconds dead letters are kept, or -1 if they do not expire.
 func (h *handler) readDeadRetention(ctx context.Context) int64 {
-	if h.inspector != nil {
-		if s, err := h.inspector.node.Streams().Get(ctx, wire.Dead.ShortName()); err == nil {
-			return streamOf(s).MaxAgeMS
-		}
+	if s, err := h.inspector.node.Streams().Get(ctx, wire.Dead.ShortName()); err == nil {
+		return streamOf(s).MaxAgeMS
 	}
 	return (30 * 24 * time.Hour).Milliseconds() // the default
 }
@@ -141,7 +137,7 @@ func (h *handler) serveDeadLetter(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, badRequest("The sequence of a dead letter is a number.")
 	}
-	letters, err := h.source.Letters(r.Context(), Selection{Seqs: []uint64{seq}, Limit: 1}, 0)
+	letters, err := h.inspector.Letters(r.Context(), Selection{Seqs: []uint64{seq}, Limit: 1}, 0)
 	if err != nil {
 		return nil, err
 	} else if len(letters) == 0 {

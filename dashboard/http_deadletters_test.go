@@ -15,7 +15,7 @@ func TestMistakesDoNotWidenRequests(t *testing.T) {
 	s.send(t, "fail: 1", "fail: 2")
 	i := Inspect(s.a)
 	s.state(t, i, "two dead letters", func(d *State) bool { return d.Totals.Dead == 2 })
-	h := Serve(i, Config{Authorize: allowAll})
+	h := newHandler(i, Config{Authorize: allowAll}, defaultSearchSlice)
 	for _, c := range [][2]string{
 		{"dead/drop", `{"group":"kind:job","limit":-1}`},
 		{"dead/drop", `{"group":"kind:job","limt":1}`},

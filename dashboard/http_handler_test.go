@@ -53,7 +53,7 @@ func TestGroupWithAnEmptyListOfLetters(t *testing.T) {
 	i := Inspect(s.a)
 	s.state(t, i, "a dead letter", func(d *State) bool { return d.Totals.Dead == 1 })
 	w := httptest.NewRecorder()
-	Serve(i, Config{Authorize: allowAll}).ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/api/v1/dead/drop", strings.NewReader(`{"group":"kind:job","seqs":[]}`)))
+	newHandler(i, Config{Authorize: allowAll}, defaultSearchSlice).ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/api/v1/dead/drop", strings.NewReader(`{"group":"kind:job","seqs":[]}`)))
 	if got := w.Body.String(); got != `{"done":1,"left":0}` {
 		t.Errorf("the answer is %s", got)
 	}
@@ -86,7 +86,7 @@ func TestGroupWithoutAKind(t *testing.T) {
 	i := Inspect(s.a)
 	s.state(t, i, "a dead letter", func(d *State) bool { return d.Totals.Dead == 1 })
 	w := httptest.NewRecorder()
-	Serve(i, Config{Authorize: allowAll}).ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/api/v1/dead/drop", strings.NewReader(`{"group":"kind:"}`)))
+	newHandler(i, Config{Authorize: allowAll}, defaultSearchSlice).ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/api/v1/dead/drop", strings.NewReader(`{"group":"kind:"}`)))
 	if w.Code != http.StatusBadRequest {
 		t.Errorf("the answer is %d %s", w.Code, w.Body)
 	}
@@ -128,7 +128,7 @@ func TestStreamOutlivesTheWriteTimeout(t *testing.T) {
 }
 
 func TestAuthorizeWithoutAStatus(t *testing.T) {
-	h := Serve(nil, Config{Authorize: func(*http.Request, Action) error { return &Problem{Message: "Only operators may do that."} }})
+	h := Handler(newShop(t).a, Config{Authorize: func(*http.Request, Action) error { return &Problem{Message: "Only operators may do that."} }})
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/api/v1/state", nil))
 	if w.Code != http.StatusForbidden || !strings.Contains(w.Body.String(), "Only operators") {

@@ -17,12 +17,12 @@ const (
 	reauthorizeInterval = time.Minute      // how often an open stream is authorized again
 )
 
-// collector polls the Source once per period and broadcasts the changes to all viewers. The first viewer starts it, and
+// collector reads the state once per period and broadcasts the changes to all viewers. The first viewer starts it, and
 // it stops shortly after the last one has left. The load on the cluster is therefore the same for any number of
 // viewers, and zero without any.
 type collector struct {
-	source Source
-	behind time.Duration
+	state   func(context.Context) (*State, error)
+	changed func(context.Context) <-chan struct{} // signals a change of the membership
 
 	mu      sync.Mutex
 	running bool
@@ -39,8 +39,8 @@ type viewer struct {
 	hasState bool // has received a full state
 }
 
-func newCollector(source Source, behind time.Duration) *collector {
-	return &collector{source: source, behind: behind, viewers: map[*viewer]bool{}}
+func newCollector(state func(context.Context) (*State, error), changed func(context.Context) <-chan struct{}) *collector {
+	return &collector{state: state, changed: changed, viewers: map[*viewer]bool{}}
 }
 
 // addViewer registers a viewer and starts the collector if necessary. Only the values of ctx are used.
@@ -68,7 +68,7 @@ func (c *collector) removeViewer(v *viewer) {
 func (c *collector) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	changed := c.source.Changed(ctx)
+	changed := c.changed(ctx)
 	for seen := time.Now(); ; {
 		began := time.Now()
 		next, err := c.readState(ctx)
@@ -98,11 +98,10 @@ func (c *collector) run(ctx context.Context) {
 func (c *collector) readState(ctx context.Context) (map[string]any, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	s, err := c.source.State(ctx)
+	s, err := c.state(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s.Complete(c.behind)
 	return toJSONMap(s)
 }
 
@@ -164,7 +163,7 @@ func (h *handler) serveEventStream(w http.ResponseWriter, r *http.Request) {
 		writeError(w, r, asForbidden(err))
 		return
 	}
-	v := h.live.addViewer(r.Context(), map[string]any{"may": h.allowedActions(r), "browsable": h.inspector != nil})
+	v := h.live.addViewer(r.Context(), map[string]any{"may": h.allowedActions(r)})
 	defer h.live.removeViewer(v)
 
 	out := http.NewResponseController(w)

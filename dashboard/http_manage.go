@@ -22,14 +22,6 @@ const (
 	defaultSearchSlice = time.Second
 )
 
-// inspectorSource is an [Inspector] or a type that embeds one. The routes for jobs, queued messages, consumer groups and
-// streams exist only for such a Source, because adding methods to that interface would break its implementations.
-type inspectorSource interface{ inspector() *Inspector }
-
-func (i *Inspector) inspector() *Inspector { return i }
-
-var errUnsupported = &Problem{http.StatusNotImplemented, "unsupported", "The source of this dashboard does not support that."}
-
 // addManagementRoutes adds the routes that call the Inspector's node directly.
 func (h *handler) addManagementRoutes(add func(pattern string, need Action, f route)) {
 	handle := func(pattern string, need Action, f route) {

@@ -105,7 +105,7 @@ func TestActionsNeedEnableAndAuthorize(t *testing.T) {
 			}
 			return nil
 		}})}
-		released.want(200, "GET state", `"may":["bodies","replay","drop","pause"]`, `"browsable":true`)
+		released.want(200, "GET state", `"may":["bodies","replay","drop","pause"]`)
 		for path, action := range optInRoutes {
 			request := "POST " + path + " {}"
 			released.want(403, request, "Config.Enable")
@@ -157,19 +157,6 @@ func TestBadRequests(t *testing.T) {
 		} {
 			c.want(404, request, `"not_found"`)
 		}
-	})
-}
-
-// A Source of another program must not get a selection whose search it would ignore.
-func TestOtherSourcesRefuseWhatTheyCannotDo(t *testing.T) {
-	clustertest.FakeTime(t, func(t *testing.T) {
-		c := client{t, Serve(struct{ Source }{Inspect(startNode(t, nil))}, Config{Authorize: allowAll, Enable: optInActions()})}
-		if state := c.want(200, "GET state", `"may":["bodies","replay","drop","pause"]`); strings.Contains(state, "browsable") {
-			t.Errorf("the state is %s", state)
-		}
-		c.want(404, "GET jobs", "no_such_path")
-		c.want(501, `POST dead/drop?key=k {"group":"kind:job"}`)
-		c.want(501, `POST kinds/job/pause {"persistent":true}`)
 	})
 }
 

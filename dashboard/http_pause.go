@@ -27,7 +27,7 @@ func (h *handler) servePausedKinds(r *http.Request) (any, error) {
 
 // applyPause returns the route that pauses or resumes a kind, either on nodes or in the whole cluster.
 func (h *handler) applyPause(
-	onNodes func(Source, context.Context, string, []string) error, inCluster func(*cluster.Node, context.Context, string) error,
+	onNodes func(context.Context, string, []string) error, inCluster func(*cluster.Node, context.Context, string) error,
 ) route {
 	return func(r *http.Request) (any, error) {
 		var q struct {
@@ -40,11 +40,9 @@ func (h *handler) applyPause(
 		case q.Nodes != nil && len(q.Nodes) == 0 || slices.Contains(q.Nodes, ""):
 			return nil, badRequest(`"nodes" is empty or has an empty ID. Omit it to select all nodes.`)
 		case !q.Persistent:
-			return struct{}{}, onNodes(h.source, r.Context(), r.PathValue("kind"), q.Nodes)
+			return struct{}{}, onNodes(r.Context(), r.PathValue("kind"), q.Nodes)
 		case q.Nodes != nil:
 			return nil, badRequest(`Specify either "nodes" or "persistent".`)
-		case h.inspector == nil:
-			return nil, errUnsupported
 		}
 		if err := h.inspector.checkConnected(); err != nil {
 			return nil, err

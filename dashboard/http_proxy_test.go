@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"bufio"
-	"context"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -11,17 +10,9 @@ import (
 	"testing"
 )
 
-// keySource echoes keys and accepts every pause.
-type keySource struct{ Source }
-
-func (keySource) Owner(_ context.Context, key string) (*KeyOwner, error) {
-	return &KeyOwner{Key: key}, nil
-}
-func (keySource) Pause(context.Context, string, []string) error { return nil }
-
 func TestOriginCheckBehindAProxy(t *testing.T) {
 	const public = "ops.example:8080"
-	h := Serve(keySource{}, Config{Authorize: allowAll})
+	h := Handler(newShop(t).a, Config{Authorize: allowAll})
 	for name, c := range map[string]struct {
 		header map[string]string
 		want   int
@@ -49,7 +40,7 @@ func TestOriginCheckBehindAProxy(t *testing.T) {
 }
 
 func TestMountPoints(t *testing.T) {
-	h := Serve(keySource{}, Config{})
+	h := Handler(newShop(t).a, Config{})
 	for _, c := range []struct {
 		prefix, path string
 		status       int

@@ -38,13 +38,14 @@ func TestReleasedRoutes(t *testing.T) {
 }
 
 // serveReleasedRoutes serves a dashboard that allows everything, and under /readonly one with the default authorization.
-func serveReleasedRoutes(t *testing.T, source dashboard.Source, node *cluster.Node) *httptest.Server {
+func serveReleasedRoutes(t *testing.T, node *cluster.Node) *httptest.Server {
 	t.Helper()
 	allowAll := func(*http.Request, dashboard.Action) error { return nil }
 	optIn := []dashboard.Action{dashboard.Run, dashboard.Signal, dashboard.Discard, dashboard.Seek, dashboard.Configure, dashboard.Retire}
 	optIn = append(optIn, dashboard.StateValues) // Release f4d5127d showed state under Bodies, which was a mistake.
 	mux := http.NewServeMux()
-	mux.Handle("/", dashboard.Serve(source, dashboard.Config{Authorize: allowAll, Enable: optIn}))
+	mux.Handle("/", dashboard.Handler(node, dashboard.Config{Authorize: allowAll, Enable: optIn, Demo: inertDemo{}}))
+	mux.Handle("/api/v1/history", dashboard.Handler(node, dashboard.Config{})) // That of a demo is empty.
 	mux.Handle("/readonly/", http.StripPrefix("/readonly", dashboard.Handler(node, dashboard.Config{})))
 	srv := httptest.NewServer(mux)
 	t.Cleanup(srv.Close)
@@ -54,7 +55,7 @@ func serveReleasedRoutes(t *testing.T, source dashboard.Source, node *cluster.No
 func recordBasicRoutes(t *testing.T, facts releasetest.Facts) {
 	t.Helper()
 	node := startNodeWithDeadLetters(t)
-	srv := serveReleasedRoutes(t, inertDemo{dashboard.Inspect(node)}, node)
+	srv := serveReleasedRoutes(t, node)
 	var newest string
 	for letter, err := range node.DeadLetters().List(t.Context(), "job") {
 		if err != nil {
@@ -84,7 +85,7 @@ func recordBasicRoutes(t *testing.T, facts releasetest.Facts) {
 func recordManagementRoutes(t *testing.T, facts releasetest.Facts) {
 	t.Helper()
 	node := startNodeWithWorkload(t)
-	srv := serveReleasedRoutes(t, dashboard.Inspect(node), node)
+	srv := serveReleasedRoutes(t, node)
 	failed, err := jobs.Inspect(t.Context(), node, "failed")
 	if err != nil {
 		t.Fatal(err)
@@ -264,8 +265,9 @@ func startNodeWithDeadLetters(t *testing.T) *cluster.Node {
 }
 
 // inertDemo enables the routes of the demo without acting on any process.
-type inertDemo struct{ dashboard.Source }
+type inertDemo struct{}
 
-func (inertDemo) Kill(context.Context, string) error  { return nil }
-func (inertDemo) Hang(context.Context, string) error  { return nil }
-func (inertDemo) Start(context.Context, string) error { return nil }
+func (inertDemo) Ledger(context.Context) dashboard.Ledger { return dashboard.Ledger{} }
+func (inertDemo) Kill(context.Context, string) error      { return nil }
+func (inertDemo) Hang(context.Context, string) error      { return nil }
+func (inertDemo) Start(context.Context, string) error     { return nil }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/dashboard"
 )
 
@@ -27,8 +28,8 @@ streams, and retire nodes. On a loopback address, it answers only requests for l
 			if err := rejectEmptyFlags(c.Flags(), "addr"); err != nil { // an empty address means all interfaces
 				return err
 			}
-			return t.withInspector(c.Context(), func(i *dashboard.Inspector) error {
-				return serveDashboard(c.Context(), c, addr, i, allowAll())
+			return t.withObserver(c.Context(), func(n *cluster.Node) error {
+				return serveDashboard(c.Context(), c, addr, n, allowAll())
 			})
 		},
 	}
@@ -55,7 +56,7 @@ type dashboardServer struct {
 
 // startDashboard serves the dashboard in the background, and prints its URL.
 func startDashboard(
-	ctx context.Context, c *cobra.Command, addr string, source dashboard.Source, cfg dashboard.Config,
+	ctx context.Context, c *cobra.Command, addr string, n *cluster.Node, cfg dashboard.Config,
 ) (*dashboardServer, error) {
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", addr)
 	if err != nil {
@@ -63,7 +64,7 @@ func startDashboard(
 	}
 
 	srv := &dashboardServer{
-		Server: &http.Server{Handler: requireLocalHost(l.Addr(), dashboard.Serve(source, cfg)), ReadHeaderTimeout: 5 * time.Second},
+		Server: &http.Server{Handler: requireLocalHost(l.Addr(), dashboard.Handler(n, cfg)), ReadHeaderTimeout: 5 * time.Second},
 		url:    "http://" + l.Addr().String() + "/",
 		failed: make(chan error, 1),
 	}
@@ -73,8 +74,8 @@ func startDashboard(
 }
 
 // serveDashboard serves the dashboard, opens it in the browser, and returns when ctx is done.
-func serveDashboard(ctx context.Context, c *cobra.Command, addr string, source dashboard.Source, cfg dashboard.Config) error {
-	srv, err := startDashboard(ctx, c, addr, source, cfg)
+func serveDashboard(ctx context.Context, c *cobra.Command, addr string, n *cluster.Node, cfg dashboard.Config) error {
+	srv, err := startDashboard(ctx, c, addr, n, cfg)
 	if err != nil {
 		return err
 	}

@@ -9,7 +9,7 @@ const view = { again: 0 };
 // ---- Pausing -----------------------------------------------------------------------------
 
 // pausedKinds returns the cluster-wide pauses.
-export const pausedKinds = doc => doc.browsable && detail("paused", `${Math.floor(Date.parse(doc.time) / 2000)} ${view.again}`).value?.kinds || [];
+export const pausedKinds = doc => detail("paused", `${Math.floor(Date.parse(doc.time) / 2000)} ${view.again}`).value?.kinds || [];
 
 export const pauseNotice = (p, href) => html`<a key=${"paused " + p.kind} class="finding warn" href=${href}>${icon("paused")}<h2>${p.kind} is paused in the whole cluster</h2>
   <p>Since ${at(p.since)}. The pause survives restarts and applies to new nodes.
@@ -27,8 +27,8 @@ export function pauseButton(doc, name, inCluster) {
   return html`<button onclick=${() => openDialog({
     title: `Pause ${name}?`, action: "Pause", run: (_, form) => send(name, "pause", form.get("scope") === "cluster" ? { persistent: true } : {}),
     content: [html`<p>No node starts new messages of this kind until you resume it. Running handlers finish, and new messages wait in the queue.</p>`,
-      doc.browsable && [html`<label class="option"><input type="radio" name="scope" value="cluster" checked/>In the whole cluster, also after restarts and on new nodes</label>`,
-        html`<label class="option"><input type="radio" name="scope" value="nodes"/>On the current nodes, until each of them restarts</label>`]],
+      html`<label class="option"><input type="radio" name="scope" value="cluster" checked/>In the whole cluster, also after restarts and on new nodes</label>`,
+      html`<label class="option"><input type="radio" name="scope" value="nodes"/>On the current nodes, until each of them restarts</label>`],
   })}>Pause…</button>`;
 }
 

@@ -34,7 +34,7 @@ function spread(doc, s, tick) {
   return html`<section key=${s.name}><header class="bar"><h2>Spread ${s.name}</h2>
       <span class="note">${num(s.running)} of ${plural(s.keys, "task")} running</span>
       ${problems.length > 0 && html`<b class="late">${problems.join(", ")}</b>`}</header>
-    ${doc.browsable && doc.may.includes("bodies") && taskFinder(s.name, tick)}
+    ${doc.may.includes("bodies") && taskFinder(s.name, tick)}
     <table class="keys"><thead><tr><th class="name">Node</th><th class="past"><span class="unseen">Share</span></th><th class="n">Tasks</th></tr></thead>
       <tbody>${nodes.slice(0, maxNodes).map(([id, tasks]) => html`<tr key=${id}>
       <td class="name">${link("node", id)}</td><td class="past">${bar(tasks / most)}</td><td class="n">${num(tasks)}</td></tr>`)}</tbody></table>

@@ -30,9 +30,8 @@ type Tile struct{ N int }
 // Kind implements cluster.Message.
 func (Tile) Kind() string { return "tile.render" }
 
-// Demo is a running demo cluster. It implements dashboard.Source and dashboard.Demo.
+// Demo is a running demo cluster. It implements dashboard.Demo.
 type Demo struct {
-	*dashboard.Inspector
 	srv     *embedded.Server
 	node    *cluster.Node // observes and sends
 	ledger  *ledger
@@ -61,7 +60,7 @@ func Start(ctx context.Context, names ...string) (d *Demo, err error) {
 	if err = d.node.Observe(ctx); err != nil {
 		return nil, err
 	}
-	d.Inspector, d.ledger = dashboard.Inspect(d.node), newLedger(srv.Conn())
+	d.ledger = newLedger(srv.Conn())
 	var starting sync.WaitGroup
 	failed := make([]error, len(names))
 	for i, name := range names {
@@ -135,26 +134,11 @@ func (d *Demo) Close() {
 	_ = d.srv.Close()
 }
 
-// State implements dashboard.Source.
-func (d *Demo) State(ctx context.Context) (*dashboard.State, error) {
-	s, err := d.Inspector.State(ctx)
-	if err != nil {
-		return nil, err
-	}
-	l := d.ledger.snapshot(ctx)
-	s.Ledger = &l
-	return s, nil
-}
+// Ledger implements dashboard.Demo.
+func (d *Demo) Ledger(ctx context.Context) dashboard.Ledger { return d.ledger.snapshot(ctx) }
 
-// History implements dashboard.Source. It returns an empty history with a step of one second, so that the dashboard
-// builds a fine-grained one from the moment it is opened.
-func (d *Demo) History(context.Context, string) (*dashboard.History, error) {
-	return &dashboard.History{
-		End: time.Now().UTC(), StepMS: time.Second.Milliseconds(),
-		Services: map[string]dashboard.Series{}, Nodes: map[string]dashboard.Series{},
-		Kinds: map[string]dashboard.KindHistory{},
-	}, nil
-}
+// Observer returns the node that watches the cluster.
+func (d *Demo) Observer() *cluster.Node { return d.node }
 
 // URL returns the NATS URL of the cluster, whose name is "demo".
 func (d *Demo) URL() string { return d.srv.ClientURL() }

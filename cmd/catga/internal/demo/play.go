@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/dashboard"
 )
 
 const (
@@ -32,7 +33,7 @@ func (d *Demo) Play(ctx context.Context, out io.Writer, victim string) (lost int
 	if err := sleepContext(ctx, stepInterval); err != nil {
 		return 0, err
 	}
-	s, err := d.State(ctx)
+	s, err := dashboard.Inspect(d.node).State(ctx)
 	if err != nil {
 		return 0, err
 	}
