@@ -131,6 +131,7 @@ func TestOnlyAServerIsRefused(t *testing.T) {
 }
 
 func TestEmptyURLVariableNeedsACluster(t *testing.T) {
+	natstest.Scenario(t)
 	for _, value := range []string{"", `""`, " \r"} {
 		t.Setenv("NATS_URL", value)
 

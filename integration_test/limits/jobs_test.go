@@ -280,7 +280,7 @@ func TestFinishedJobsMakeRoomOnThreeServers(t *testing.T) {
 				if err != nil || !oldest.ResultDropped {
 					t.Fatalf("job %d is refused, and the oldest is %+v: %v", n, oldest, err)
 				}
-				time.Sleep(5 * time.Second)
+				time.Sleep(5 * time.Second) // The results grow old enough.
 			}
 			s.must(err)
 			_, err = jobs.Result[string](s.ctx, s.web, fmt.Sprint(n))

@@ -230,8 +230,7 @@ func (r reading) addStorage(c capacity.Report, o overview.Snapshot) {
 	}
 }
 
-func (r reading) addDirectories(node *cluster.Node) {
-	directories := core.Of(node).Directories.All()
+func (r reading) addDirectories(directories map[string]core.Directory) {
 	for _, name := range slices.Sorted(maps.Keys(directories)) {
 		r.add("catga.presence.entries", float64(directories[name].CountEntries()), "directory", name)
 	}

@@ -17,7 +17,8 @@ import (
 
 // TestAliasesShowTheirDeclaration checks the doc comment of every public type that is declared in terms of a type from
 // another package of this module. go doc shows neither the fields nor the methods of such a type, so its comment must
-// link to the real type and repeat the declaration in a code block. This test keeps that copy accurate.
+// link to the real type. If that is internal, the comment must also repeat the declaration in a code block. This test keeps
+// every such copy accurate.
 func TestAliasesShowTheirDeclaration(t *testing.T) {
 	checked := 0
 	for _, f := range files() {
@@ -25,7 +26,8 @@ func TestAliasesShowTheirDeclaration(t *testing.T) {
 			continue
 		}
 		for _, decl := range typeDecls(f) {
-			if _, ok := decl.referent(); !ok || !decl.spec.Name.IsExported() {
+			real, ok := decl.referent()
+			if !ok || !decl.spec.Name.IsExported() {
 				continue
 			}
 			checked++
@@ -33,7 +35,9 @@ func TestAliasesShowTheirDeclaration(t *testing.T) {
 			if link := "[" + types.ExprString(genericBase(decl.spec.Type)) + "]"; !strings.Contains(decl.doc, link) {
 				t.Errorf("%s: the comment of %s does not link to %s", where, name, link)
 			}
-			if got, want := documentedAPI(name, decl.doc), decl.hiddenAPI(); !slices.Equal(got, want) {
+			got, want := documentedAPI(name, decl.doc), decl.hiddenAPI()
+			isOptional := !strings.Contains(decl.doc, "\ttype "+name) && !strings.Contains(real.file.dir(), "internal")
+			if !isOptional && !slices.Equal(got, want) {
 				t.Errorf("%s: the code block in the comment of %s declares\n\t%s\nbut the real type has\n\t%s",
 					where, name, strings.Join(got, "\n\t"), strings.Join(want, "\n\t"))
 			}

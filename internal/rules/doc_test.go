@@ -59,7 +59,9 @@ func checkGenDoc(t *testing.T, d *ast.GenDecl) {
 			if s.Doc.Text() == "" && (d.Lparen.IsValid() || d.Doc.Text() == "") {
 				t.Errorf("%s: %s has no doc comment", at(s.Pos()), s.Name.Name)
 			}
-			checkFieldDocs(t, s)
+			if !strings.Contains(d.Doc.Text(), "package cluster") { // Otherwise that package describes the fields.
+				checkFieldDocs(t, s)
+			}
 		case *ast.ValueSpec:
 			for _, name := range s.Names {
 				// A group may be documented as a whole: "Errors of the verbs."

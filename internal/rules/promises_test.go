@@ -16,7 +16,7 @@ func TestPromisesHaveTests(t *testing.T) {
 	tests := testNames()
 	public := func(dir string) bool {
 		room, _, _ := strings.Cut(dir, "/")
-		return slices.Contains([]string{"cluster", "embedded", "jobs", "presence", "sqltx", "state", "integration_test"}, room)
+		return slices.Contains([]string{"cluster", "embedded", "jobs", "kvregistry", "presence", "sqltx", "state", "integration_test"}, room)
 	}
 	headings := map[string]bool{}
 	for line := range strings.Lines(read(t, list)) {

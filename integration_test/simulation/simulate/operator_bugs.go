@@ -16,7 +16,7 @@ var testKitBugs = []bug{
 var operatorBugs = []bug{
 	{
 		name: "pause-reaches-all-groups", feature: "groups", program: "paused-group",
-		under: "routing", function: "internals.SetClusterPause",
+		under: "routing", function: "Router.SetClusterPause",
 		new: `if $on { kind = "ev.a" }`,
 	},
 	{
