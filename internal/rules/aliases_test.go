@@ -36,8 +36,9 @@ func TestAliasesShowTheirDeclaration(t *testing.T) {
 				t.Errorf("%s: the comment of %s does not link to %s", where, name, link)
 			}
 			got, want := documentedAPI(name, decl.doc), decl.hiddenAPI()
-			isOptional := !strings.Contains(decl.doc, "\ttype "+name) && !strings.Contains(real.file.dir(), "internal")
-			if !isOptional && !slices.Equal(got, want) {
+			isHidden := strings.Contains(real.file.dir(), "internal") && f.dir() != "routing" // Programs do not import routing.
+			isCopied := strings.Contains(decl.doc, "\ttype "+name)
+			if (isHidden || isCopied) && !slices.Equal(got, want) {
 				t.Errorf("%s: the code block in the comment of %s declares\n\t%s\nbut the real type has\n\t%s",
 					where, name, strings.Join(got, "\n\t"), strings.Join(want, "\n\t"))
 			}
