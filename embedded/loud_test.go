@@ -2,32 +2,22 @@ package embedded
 
 import (
 	"errors"
+	"log"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-// printed returns what do writes to standard error.
+// printed returns what do logs to slog.Default.
 func printed(t *testing.T, do func()) string {
 	t.Helper()
-	file, err := os.Create(filepath.Join(t.TempDir(), "stderr"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer file.Close()
-	stderr := os.Stderr
-	os.Stderr = file
-	defer func() { os.Stderr = stderr }()
+	var text natstest.Transcript
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&text)
 	do()
-	text, err := os.ReadFile(file.Name())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
+	return text.String()
 }
 
 func TestDangerousSettingsAreNotSilent(t *testing.T) {
@@ -61,10 +51,10 @@ func TestDangerousSettingsAreNotSilent(t *testing.T) {
 		if !strings.Contains(text, c.want) || c.want == "" && text != "" {
 			t.Errorf("%s: printed %q, want %q", name, text, c.want)
 		}
-		var log strings.Builder
-		c.cfg.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
-		if text := printed(t, func() { c.do(c.cfg) }); text != "" || !strings.Contains(log.String(), c.want) {
-			t.Errorf("%s: printed %q and logged %q", name, text, log.String())
+		var own strings.Builder
+		c.cfg.Log = slog.New(slog.NewTextHandler(&own, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		if text := printed(t, func() { c.do(c.cfg) }); text != "" || !strings.Contains(own.String(), c.want) {
+			t.Errorf("%s: printed %q and logged %q", name, text, own.String())
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"sync"
 	"time"
@@ -44,7 +45,7 @@ type Demo struct {
 
 // Start starts a cluster with the given nodes. They exit on Close, or when this process exits.
 func Start(ctx context.Context, names ...string) (d *Demo, err error) {
-	srv, err := embedded.Start(ctx, embedded.Config{Addr: "127.0.0.1:0"})
+	srv, err := embedded.Start(ctx, embedded.Config{Addr: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return nil, fmt.Errorf("start the NATS server of the demo: %w", err)
 	}
@@ -54,7 +55,7 @@ func Start(ctx context.Context, names ...string) (d *Demo, err error) {
 			d.Close()
 		}
 	}()
-	if d.node, err = cluster.New(srv.Conn(), cluster.Config{Cluster: "demo"}); err != nil {
+	if d.node, err = cluster.New(srv.Conn(), cluster.Config{Cluster: "demo", Log: slog.New(slog.DiscardHandler)}); err != nil {
 		return nil, err
 	}
 	if err = d.node.Observe(ctx); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"os/signal"
 	"strconv"
@@ -41,6 +42,7 @@ func Node(ctx context.Context, url, name string) error {
 	defer nc.Close()
 	n, err := cluster.New(nc, cluster.Config{
 		Cluster: "demo", Node: name, Metadata: map[string]string{"service": "tiles", "pid": strconv.Itoa(os.Getpid())},
+		Log: slog.New(slog.DiscardHandler), // The dashboard shows the failures, which are intended.
 	})
 	if err != nil {
 		return err
