@@ -22,9 +22,7 @@ import (
 	"github.com/catga/catga-go/jobs"
 )
 
-// These tests compare the HTTP interfaces with golden files that were recorded from the release in their name. They
-// ignore all text that is meant for people. Fields that appear only in rare situations are covered by
-// integration_test/released, which compares the JSON tags of all exported types.
+// These tests compare the HTTP interfaces with golden files. They ignore all text that is meant for people.
 
 func TestReleasedRoutes(t *testing.T) {
 	natstest.Scenario(t)
@@ -32,7 +30,7 @@ func TestReleasedRoutes(t *testing.T) {
 	facts := releasetest.Facts{}
 	recordBasicRoutes(t, facts)
 	recordManagementRoutes(t, facts)
-	if err := facts.Check(releasetest.Goldens("routes")...); err != nil {
+	if err := facts.Check("testdata/routes.txt"); err != nil {
 		t.Error(err)
 	}
 }
@@ -192,7 +190,7 @@ func TestReleasedMetrics(t *testing.T) {
 	facts := releasetest.Facts{}
 	recordMetrics(t, facts, startNodeWithDeadLetters(t), "catga_ready")
 	recordMetrics(t, facts, startNodeWithWorkload(t), "catga_jobs_suspended{")
-	if err := facts.Check(releasetest.Goldens("metrics")...); err != nil {
+	if err := facts.Check("testdata/metrics.txt"); err != nil {
 		t.Error(err)
 	}
 }

@@ -19,8 +19,8 @@ import (
 	catgaotel "github.com/catga/catga-go/otel"
 )
 
-// TestReleasedTelemetry compares the names, types, units and attributes of metrics and spans with golden files that
-// were recorded from the release in their name. Alerts and dashboards depend on all of them.
+// TestReleasedTelemetry compares the names, types, units and attributes of metrics and spans with a golden file.
+// Alerts and dashboards depend on all of them.
 func TestReleasedTelemetry(t *testing.T) {
 	spans, reader := tracetest.NewInMemoryExporter(), metric.NewManualReader()
 	otel.SetTracerProvider(trace.NewTracerProvider(trace.WithSyncer(spans)))
@@ -84,7 +84,7 @@ func TestReleasedTelemetry(t *testing.T) {
 		facts.Add("span %s: %s", span.Name, span.SpanKind)
 		addAttributes("span "+span.Name, span.Attributes)
 	}
-	if err := facts.Check(releasetest.Goldens("telemetry")...); err != nil {
+	if err := facts.Check("testdata/telemetry.txt"); err != nil {
 		t.Error(err)
 	}
 }

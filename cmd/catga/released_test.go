@@ -21,8 +21,8 @@ import (
 	"github.com/catga/catga-go/internal/releasetest"
 )
 
-// These tests run the command as a script does, in a process of its own, and compare it with golden files that were
-// recorded from the release in their name. They ignore all text that is meant for people.
+// These tests run the command as a script does, in a process of its own, and compare it with golden files.
+// They ignore all text that is meant for people.
 
 // helpFlag matches a flag in the help text: its shorthand, name, type and, if that is a string, its default.
 var helpFlag = regexp.MustCompile(`(?m)^ +(?:(-\w), )?(--[\w-]+)(?: (\S+))?  .*?(?:\(default (".*")\))?$`)
@@ -59,7 +59,7 @@ func TestReleasedCommandsAndFlags(t *testing.T) {
 			}
 		}
 	}
-	if err := facts.Check(releasetest.Goldens("flags")...); err != nil {
+	if err := facts.Check("testdata/flags.txt"); err != nil {
 		t.Error(err)
 	}
 }
@@ -172,7 +172,7 @@ func TestReleasedOutputAndExitCodes(t *testing.T) {
 	record("managing", "schedules pause daily", "schedules", "schedules resume daily", "schedules rm daily --yes")
 	record("refused", "schedules pause nothing", "schedules rm daily")
 
-	if err := facts.Check(releasetest.Goldens("output")...); err != nil {
+	if err := facts.Check("testdata/output.txt"); err != nil {
 		t.Error(err)
 	}
 }

@@ -2,7 +2,6 @@ package releasetest
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -54,42 +53,30 @@ func (f Facts) addValue(path, field string, value any) {
 	}
 }
 
-// Goldens returns the paths of a test's golden files, oldest release first. The first release has none.
-func Goldens(name string) (paths []string) {
-	for _, commit := range []string{Second, Third, Fourth, Fifth, Sixth, Seventh, Eighth, Ninth, Tenth, Eleventh} {
-		paths = append(paths, "testdata/"+name+"-"+commit+".txt")
-	}
-	return paths
-}
-
-// Check returns an error that lists the lines of the golden files that are not in f. Additional facts are compatible
-// changes and pass.
+// Check returns an error that lists the lines of a golden file that are not in f. Additional facts are compatible changes
+// and pass.
 //
-// Each file lists what one release has added to those before it, so it is never regenerated. If a file does not exist,
-// Check writes it and returns an error: that is how the file for a new release is made.
-func (f Facts) Check(goldens ...string) error {
-	var errs []error
-	unlisted := maps.Clone(f)
-	for _, golden := range goldens {
-		data, err := os.ReadFile(golden)
-		if os.IsNotExist(err) {
-			return errors.Join(append(errs, unlisted.record(golden))...)
-		} else if err != nil {
-			return err
-		}
-		var missing []string
-		for line := range strings.Lines(string(data)) {
-			line = strings.TrimSpace(line)
-			delete(unlisted, line)
-			if !f[line] {
-				missing = append(missing, line)
-			}
-		}
-		if len(missing) > 0 {
-			errs = append(errs, fmt.Errorf("released behavior in %s was changed or removed:\n%s", golden, strings.Join(missing, "\n")))
+// If the file does not exist, Check writes it and returns an error. To regenerate one, delete it, and name each line that it
+// loses in the changelog.
+func (f Facts) Check(golden string) error {
+	data, err := os.ReadFile(golden)
+	if os.IsNotExist(err) {
+		return f.record(golden)
+	}
+	if err != nil {
+		return err
+	}
+
+	var missing []string
+	for line := range strings.Lines(string(data)) {
+		if line = strings.TrimSpace(line); !f[line] {
+			missing = append(missing, line)
 		}
 	}
-	return errors.Join(errs...)
+	if len(missing) > 0 {
+		return fmt.Errorf("released behavior in %s was changed or removed:\n%s", golden, strings.Join(missing, "\n"))
+	}
+	return nil
 }
 
 // record writes a golden file. It always returns an error, so that a test cannot pass without one.

@@ -1,7 +1,6 @@
 package releasetest
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -70,22 +69,6 @@ func TestOnlyAdditionsPassTheGoldenFile(t *testing.T) {
 	} {
 		if err := check(document); (err == nil) != (missing == "") || err != nil && !strings.Contains(err.Error(), missing) {
 			t.Errorf("%s: got %v, want %q to be missing", document, err, missing)
-		}
-	}
-}
-
-func TestEachGoldenFileHoldsWhatItsReleaseAdded(t *testing.T) {
-	older, newer := filepath.Join(t.TempDir(), "older.txt"), filepath.Join(t.TempDir(), "newer.txt")
-	both := Facts{"old": true, "new": true}
-	if (Facts{"old": true}).Check(older) == nil || both.Check(older, newer) == nil {
-		t.Error("a golden file that did not exist passes")
-	}
-	if err := errors.Join(both.Check(older, newer), Facts{"new": true}.Check(newer)); err != nil {
-		t.Error(err)
-	}
-	for fact := range both {
-		if (Facts{fact: true}).Check(older, newer) == nil {
-			t.Errorf("the fact %q alone passes", fact)
 		}
 	}
 }
