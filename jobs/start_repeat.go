@@ -63,13 +63,13 @@ func (s *store) confirmJob(ctx context.Context, j *record) error {
 	return err
 }
 
-// reportRepeat logs a repeated start that runs nothing, although its caller may expect a run and gets no error.
+// reportRepeat logs a repeated start that runs nothing, although its caller may expect a run.
 func (s *store) reportRepeat(j *record, e jobrecord.Start) {
 	isOwn := j.Notes.Incarnation == e.Incarnation || e.Parent != "" && j.IsChildOf(e.Parent, e.ParentIncarnation)
-	getsError := e.Expected || e.ConflictsWith(j) && !e.IsRedelivery(j)
+	isExplained := e.Expected || e.ConflictsWith(j) || e.IsRedelivery(j) // The caller gets an error, or is a handler that runs again.
 	isResumed := j.Lost && j.ID == e.ID && j.HasDigest(e.Digest) // The same message resumes a lost job.
 	hasFailed := j.IsUnsuccessful() && !e.ReplacesFailed && !isResumed
-	if (hasFailed || j.State == jobrecord.Done) && !isOwn && !getsError {
+	if (hasFailed || j.State == jobrecord.Done) && !isOwn && !isExplained {
 		s.warnOfEndedID(j)
 	}
 }
