@@ -1,11 +1,11 @@
 //go:build long
 
-// Package released_test checks the compatibility guarantees. Programs written for any release still compile, and the data
-// that it stored is processed. Nodes of the previous release also work beside current ones, in a rolling update and in a
+// Package released_test checks the compatibility guarantees. The data that any release has stored is processed. The
+// examples of the previous release still compile, and its nodes work beside current ones, in a rolling update and in a
 // rollback. The releases are built from the git history.
 //
 //	go test -tags long ./integration_test/released        # the previous release
-//	go test -tags long ./integration_test/released -long  # also the programs and the data of the older ones
+//	go test -tags long ./integration_test/released -long  # also the data of the older ones
 //
 // The files named released_test.go in cmd/catga, dashboard, otel and integration_test/sql cover the command line, the
 // HTTP interfaces, the metric names and the SQL tables.

@@ -11,13 +11,12 @@ import (
 	"github.com/catga/catga-go/internal/releasetest"
 )
 
-// A version is a release or the working tree. Its workspace and program are built once, on first use.
+// A version is a release or the working tree. Its program is built once, on first use.
 type version struct {
-	commit    string // empty for the working tree
-	api       api
-	deps      dependencies
-	workspace func() (releasetest.Workspace, error)
-	program   func() (string, error) // the executable of testdata/service
+	commit  string // empty for the working tree
+	api     api
+	deps    dependencies
+	program func() (string, error) // the executable of testdata/service
 }
 
 // api numbers the releases. A node of testdata/service uses the features of one release and of all earlier ones.
@@ -87,23 +86,6 @@ const (
 
 func newVersion(commit string, api api, deps dependencies) *version {
 	v := &version{commit: commit, api: api, deps: deps}
-	v.workspace = sync.OnceValues(func() (releasetest.Workspace, error) {
-		root, err := releasetest.Root()
-		if err != nil {
-			return "", err
-		}
-		tree := root
-		if commit != "" {
-			if tree, err = releasetest.Checkout(commit); err != nil {
-				return "", err
-			}
-		}
-		dir, err := os.MkdirTemp(buildDir, commit)
-		if err != nil {
-			return "", err
-		}
-		return releasetest.NewWorkspace(dir, tree, root)
-	})
 	v.program = sync.OnceValues(func() (string, error) {
 		tags := []string{"first", "second", "third", "fourth", "fifth", "sixth", "seventh", "eighth", "ninth", "tenth", "eleventh"}
 		return v.build("testdata/service", tags[:api]...)

@@ -3,8 +3,6 @@
 package released_test
 
 import (
-	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/catga/catga-go/cluster"
@@ -12,8 +10,7 @@ import (
 )
 
 // TestKilledNodesAreTakenOver kills all nodes of a release while NATS keeps running, so their records still say that they
-// are alive. Current nodes take over their IDs, their lock and their mail. Until then, only a release with leases lets a
-// current node join.
+// are alive. Current nodes take over their IDs, their lock and their mail.
 func TestKilledNodesAreTakenOver(t *testing.T) {
 	natstest.Scenario(t)
 	t.Parallel()
@@ -27,11 +24,10 @@ func TestKilledNodesAreTakenOver(t *testing.T) {
 		}
 		a, b := join(from, "a"), join(from, "b")
 		fence := store(t, a, b)
-		switch err := tryJoin(t, url); {
-		case release.api >= seventhAPI && err != nil:
-			t.Errorf("Join beside a release with leases: %v", err)
-		case release.api < seventhAPI && !strings.Contains(fmt.Sprint(err), "(a, b): upgrade them"):
-			t.Errorf("Join beside an outdated release returns %v", err)
+		if release == previous {
+			if err := tryJoin(t, url); err != nil {
+				t.Errorf("Join beside the previous release: %v", err)
+			}
 		}
 		a.kill()
 		b.kill()

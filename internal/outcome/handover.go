@@ -12,7 +12,7 @@ type LeavingKey struct{}
 
 // IsHandover reports whether the handler that got ctx has returned err to hand its message to another node, which is no
 // failure. A call to another node can fail with [ErrLeaving] too, so that error only counts while the handler's own node is
-// leaving. Released versions of package otel import it from here.
+// leaving.
 func IsHandover(ctx context.Context, err error) bool {
 	if !errors.Is(err, ErrLeaving) {
 		return false

@@ -5,8 +5,7 @@ import "context"
 type rejectionKey struct{}
 
 // OnRejection returns a context on which [ReportRejection] calls f. Tracing middleware uses it to learn that a job has
-// failed although its message is acknowledged, which the middleware sees as a nil error. Released versions of
-// package otel import it from here.
+// failed although its message is acknowledged, which the middleware sees as a nil error.
 func OnRejection(ctx context.Context, f func(error)) context.Context {
 	return context.WithValue(ctx, rejectionKey{}, f)
 }

@@ -28,8 +28,8 @@ const (
 	Twelfth  = "f2933be1" // adds the outbox of state stores, and streams that grow
 )
 
-// Previous is the latest release. Only its nodes must work beside those of the working tree, in a rolling update or a
-// rollback. The programs and the stored data of every release must keep working.
+// Previous is the latest release. Only its documented programs must keep working, and only its nodes must work beside those
+// of the working tree, in a rolling update or a rollback. The stored data of every release must open.
 const Previous = Twelfth
 
 // Module is the path of the root module.
@@ -77,15 +77,15 @@ func Root() (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// A Workspace is the directory of a scratch module that depends on one version of Catga.
-type Workspace string
+// A workspace is the directory of a scratch module that depends on one version of Catga.
+type workspace string
 
-// NewWorkspace turns the empty directory dir into a module that imports Catga, including the otel and redis modules,
+// newWorkspace turns the empty directory dir into a module that imports Catga, including the otel and redis modules,
 // from the source in tree.
 //
 // Other dependencies have at least the versions that the module in the directory deps requires. With a module of the
 // working tree, a release shares the compiled nats-server with all other tests. With tree, it keeps its own versions.
-func NewWorkspace(dir, tree, deps string) (Workspace, error) {
+func newWorkspace(dir, tree, deps string) (workspace, error) {
 	edit := []string{"mod", "edit", "-module=program"}
 	sumFiles := []string{filepath.Join(deps, "go.sum")}
 	for _, nested := range []string{"", "otel", "redis"} {
@@ -102,23 +102,7 @@ func NewWorkspace(dir, tree, deps string) (Workspace, error) {
 	if err == nil {
 		_, err = runCommand(dir, "go", edit...)
 	}
-	return Workspace(dir), err
-}
-
-// UseExtensionsOf replaces the otel and redis modules of the workspace with those of a release.
-func (w Workspace) UseExtensionsOf(commit string) error {
-	tree, err := Checkout(commit)
-	if err != nil {
-		return err
-	}
-	edit := []string{"mod", "edit"}
-	sumFiles := []string{filepath.Join(string(w), "go.sum")}
-	for _, nested := range []string{"otel", "redis"} {
-		edit = append(edit, "-replace="+path.Join(Module, nested)+"="+filepath.Join(tree, nested))
-		sumFiles = append(sumFiles, filepath.Join(tree, nested, "go.sum"))
-	}
-	_, err = runCommand(string(w), "go", edit...)
-	return errors.Join(err, concatenateFiles(sumFiles[0], sumFiles...))
+	return workspace(dir), err
 }
 
 func concatenateFiles(dst string, sources ...string) error {
@@ -133,24 +117,20 @@ func concatenateFiles(dst string, sources ...string) error {
 	return os.WriteFile(dst, all, 0o600)
 }
 
-// goMu serializes the go commands. With a cold cache, concurrent ones would each compile the same dependencies.
+// goMu serializes the builds. With a cold cache, concurrent ones would each compile the same dependencies.
 var goMu sync.Mutex
-
-// Go runs a subcommand of go, such as "list", in the workspace and returns its standard output.
-func (w Workspace) Go(subcommand string, args ...string) ([]byte, error) {
-	goMu.Lock()
-	defer goMu.Unlock()
-	return runCommand(string(w), "go", append([]string{subcommand, "-mod=mod"}, args...)...)
-}
 
 // build copies the main package in the directory src into the workspace, builds it with the given build tags, and
 // returns the path of the executable. A workspace holds one program.
-func (w Workspace) build(src string, tags ...string) (string, error) {
+func (w workspace) build(src string, tags ...string) (string, error) {
 	if err := os.CopyFS(filepath.Join(string(w), "src"), os.DirFS(src)); err != nil {
 		return "", err
 	}
 	bin := filepath.Join(string(w), "program.exe") // Windows needs the extension, and other systems ignore it.
-	_, err := w.Go("build", "-tags="+strings.Join(tags, ","), "-ldflags=-w", "-o", bin, "./src")
+
+	goMu.Lock()
+	defer goMu.Unlock()
+	_, err := runCommand(string(w), "go", "build", "-mod=mod", "-tags="+strings.Join(tags, ","), "-ldflags=-w", "-o", bin, "./src")
 	return bin, err
 }
 
@@ -167,7 +147,7 @@ func BuildProgram(dir, commit, deps, src string, tags ...string) (string, error)
 	if commit != "" {
 		return buildRelease(commit, deps, src, tags...)
 	}
-	w, err := NewWorkspace(dir, root, deps)
+	w, err := newWorkspace(dir, root, deps)
 	if err != nil {
 		return "", err
 	}

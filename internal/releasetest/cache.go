@@ -47,7 +47,7 @@ func buildRelease(commit, deps, src string, tags ...string) (string, error) {
 		return "", err
 	}
 	defer os.RemoveAll(staging)
-	w, err := NewWorkspace(staging, tree, deps)
+	w, err := newWorkspace(staging, tree, deps)
 	if err != nil {
 		return "", err
 	}

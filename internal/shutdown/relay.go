@@ -9,7 +9,7 @@ import (
 )
 
 // A relay copies messages and then confirms them at their source. If it stops between the two steps, its successor
-// copies them again. Released versions of module redis import the names in this file, so they are permanent.
+// copies them again.
 
 const (
 	copyGrace = time.Second
