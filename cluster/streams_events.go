@@ -13,10 +13,6 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-func (n *Node) mayPurgeEvents(ctx context.Context) bool {
-	return access.Allows(ctx, n.nc, access.Purge(wire.Cluster(n.cfg.Cluster).Stream(wire.Events)))
-}
-
 // makeEventsRefuse switches the stream of events from evicting to refusing, and reports whether it has. A stream that
 // refuses would stop all publishers once it is full, unless the nodes can free it.
 func (s Streams) makeEventsRefuse(ctx context.Context) (bool, error) {
@@ -26,7 +22,7 @@ func (s Streams) makeEventsRefuse(ctx context.Context) (bool, error) {
 	}
 
 	const remedy = "regenerate the permissions with `catga permissions`, and repeat the upgrade"
-	if !s.n.mayPurgeEvents(ctx) {
+	if !overview.MayPurgeEvents(ctx, s.n.nc, s.n.cfg.Cluster) {
 		return false, fmt.Errorf("events still evicts: %w: this NATS user may not publish to %s: %s",
 			ErrDenied, access.Purge(named.Name), remedy)
 	}

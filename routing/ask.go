@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/inspect/queued"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/handler"
@@ -15,9 +16,8 @@ import (
 // askTimeout bounds the wait for each node, because a hung node remains a member for several seconds.
 const askTimeout = time.Second
 
-// Ask sends a control request to the given nodes, or to all members if ids is empty. Each node replies with the
-// function that its Config.Answers has for kind. answers holds the replies by node ID, and silent holds the errors of
-// the nodes that did not reply within one second.
+// Ask sends a control request to the given nodes, or to all members if ids is empty. answers holds the replies by
+// node ID, and silent holds the errors of the nodes that did not reply within one second.
 func (r *Router) Ask(
 	ctx context.Context, ids []string, kind string, question []byte,
 ) (answers map[string][]byte, silent map[string]error, err error) {
@@ -48,13 +48,14 @@ func (r *Router) Ask(
 	return answers, silent, nil
 }
 
-// controlRunners returns the runners for Config.Answers and the Router's own answers. They keep replying while the node is leaving.
+// controlRunners returns the runners that reply to [Router.Ask], even while the node is leaving. Their kinds begin with a
+// dash, so they cannot collide with message kinds.
 func (r *Router) controlRunners() map[string]*handler.Runner {
 	all := map[string]*handler.Runner{}
 	answers := map[string]func(context.Context, []byte) ([]byte, error){
 		queued.HeldKind: r.answerHeld, queued.DeadLetterKind: r.answerDeadLetter, pausesKind: r.answerPauses,
 	}
-	maps.Copy(answers, r.cfg.Answers)
+	maps.Copy(answers, overview.Handlers(r.nc, r.cfg.Cluster, r))
 	for kind, answer := range answers {
 		all[kind] = handler.New(handler.Kind{
 			Name: kind, ServeWhileLeaving: true, Log: r.cfg.Log,

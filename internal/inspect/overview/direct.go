@@ -33,23 +33,23 @@ func AskDirectly(ctx context.Context, nc *nats.Conn, cluster string) (nodes []st
 	nodes = slices.Sorted(maps.Keys(tokens))
 	var mu sync.Mutex
 	var asking sync.WaitGroup
-	replies, asked := map[string]reply{}, clock.Of(nc).Now()
+	answers, asked := map[string]Answer{}, clock.Of(nc).Now()
 	for _, id := range nodes[:min(len(nodes), maxAsked)] {
 		if tokens[id] == "" { // It is another service with the name of the cluster.
 			continue
 		}
 		asking.Go(func() {
-			var r reply
+			var r Answer
 			subject := wire.Cluster(cluster).Subject(wire.Call, wire.CallToNode+id+"."+tokens[id]+"."+reportKind)
 			if m, err := nc.RequestWithContext(ctx, subject, []byte("{}")); err == nil && json.Unmarshal(m.Data, &r) == nil {
 				mu.Lock()
 				defer mu.Unlock()
-				replies[id] = r
+				answers[id] = r
 			}
 		})
 	}
 	asking.Wait()
-	return nodes, judgeVitals(replies, asked)
+	return nodes, judgeVitals(answers, asked)
 }
 
 // discoverNodes returns the incarnation token of each node that answers a ping, by ID.
@@ -72,10 +72,10 @@ func discoverNodes(ctx context.Context, nc *nats.Conn, cluster string) map[strin
 	return tokens
 }
 
-// judgeVitals skips the replies that have no vitals.
-func judgeVitals(replies map[string]reply, now time.Time) vitals.Symptoms {
+// judgeVitals skips the answers that have no vitals.
+func judgeVitals(answers map[string]Answer, now time.Time) vitals.Symptoms {
 	reports := map[string]vitals.Report{}
-	for node, r := range replies {
+	for node, r := range answers {
 		if r.Vitals != nil {
 			reports[node] = *r.Vitals
 		}

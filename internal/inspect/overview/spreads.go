@@ -9,9 +9,9 @@ import (
 )
 
 // summarizeSpreads returns the spreads that the members have reported, sorted by name.
-func summarizeSpreads(replies map[string]reply) (all []stats.SpreadOverview) {
+func summarizeSpreads(answers map[string]Answer) (all []stats.SpreadOverview) {
 	byName := map[string]map[string]spreads.Report{}
-	for node, r := range replies {
+	for node, r := range answers {
 		for name, report := range r.Spreads {
 			if byName[name] == nil {
 				byName[name] = map[string]spreads.Report{}
@@ -26,10 +26,10 @@ func summarizeSpreads(replies map[string]reply) (all []stats.SpreadOverview) {
 }
 
 // listFailingElections returns one entry for each election, sorted by name.
-func listFailingElections(replies map[string]reply) (all []stats.FailingElection) {
+func listFailingElections(answers map[string]Answer) (all []stats.FailingElection) {
 	byName := map[string]stats.FailingElection{}
-	for _, node := range slices.Sorted(maps.Keys(replies)) {
-		for name, text := range replies[node].FailingLeads {
+	for _, node := range slices.Sorted(maps.Keys(answers)) {
+		for name, text := range answers[node].FailingLeads {
 			byName[name] = stats.FailingElection{Name: name, Node: node, LastError: text}
 		}
 	}

@@ -50,7 +50,6 @@ func keyedBacklog(t waiting.Tally) waiting.Backlog {
 
 // Report adds the partitions and lanes that this node dispatches to its answer.
 func (k *Keys) Report(ctx context.Context, a *overview.Answer) {
-	a.Undispatched, a.UndispatchedLanes = k.countKeyed, k.countLanes
 	a.Keyed = waiting.Backlogs{}
 	a.KeyedPast = k.history.Past(time.Now())
 	var keys []overview.Key

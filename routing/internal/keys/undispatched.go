@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/policy/flow"
@@ -100,7 +101,24 @@ type partitionScan struct {
 	kinds    waiting.Backlogs
 }
 
-// countLanes is an [overview.LaneCounter].
+// CountUndispatched returns the backlogs of keys and lanes that no dispatcher has reported.
+func (k *Keys) CountUndispatched(ctx context.Context, answers map[string]overview.Answer) (keyed, lanes waiting.Backlogs, err error) {
+	var reported []string
+	hasKeyed := false
+	for _, a := range answers {
+		hasKeyed = hasKeyed || len(a.Keyed) > 0
+		for _, f := range a.Flows {
+			reported = append(reported, f.Kind)
+		}
+	}
+	lanes, err = k.countLanes(ctx, reported)
+	if err == nil && !hasKeyed {
+		keyed, err = k.countKeyed(ctx)
+	}
+	return keyed, lanes, err
+}
+
+// countLanes reads the backlogs in lanes from NATS and returns them by kind, except for the given kinds.
 func (k *Keys) countLanes(ctx context.Context, except []string) (map[string]waiting.Backlog, error) {
 	kinds, err := k.listLaneKinds(ctx, read.Exists)
 	all := waiting.Backlogs{}
