@@ -2,9 +2,6 @@ package cluster
 
 import "github.com/catga/catga-go/routing"
 
-// DeadLetter is a message that could not be handled, together with the reason. See [routing.DeadLetter].
-type DeadLetter = routing.DeadLetter
-
 // DeadLetters is the dead-letter queue of a cluster, as returned by [Node.DeadLetters]. Dead letters are kept for 30
 // days. See [routing.DeadLetters] for its methods List, Find, Get, Replay, Drop, Groups, ReplayAll and DropAll.
 //

@@ -46,6 +46,8 @@ type (
 	QueuedFilter = stats.QueuedFilter
 	// QueuedProgress reports how far a search has come: see [stats.QueuedProgress].
 	QueuedProgress = stats.QueuedProgress
+	// DeadLetter is a message that could not be handled, together with the reason: see [stats.DeadLetter].
+	DeadLetter = stats.DeadLetter
 	// DeadFilter selects dead letters: see [stats.DeadFilter].
 	DeadFilter = stats.DeadFilter
 	// DeadGroup summarizes the dead letters of one kind that failed for the same reason: see [stats.DeadGroup].

@@ -1,6 +1,34 @@
 package stats
 
-import "time"
+import (
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/inspect/reasons"
+)
+
+// DeadLetter is a message that could not be handled, together with the reason.
+type DeadLetter struct {
+	Seq      uint64      // identifies the dead letter in Get, Replay and Drop
+	Kind     string      // kind of the message
+	ID       string      // ID of the message
+	Key      string      // ordering key of the message, or empty
+	Lane     string      // lane of the message, or empty
+	From     string      // node that sent the message
+	Node     string      // node on which it became a dead letter
+	Reason   string      // text of the last error
+	Stack    string      // stack trace, if the handler panicked
+	Attempts int         // number of times a handler started on the message
+	Subject  string      // NATS subject on which it was stored
+	Sent     time.Time   // when it was first stored
+	Died     time.Time   // when it became a dead letter
+	Message  Raw         // encoded body
+	Header   nats.Header // headers of the message
+}
+
+// Group returns the ID of the [DeadGroup] that l belongs to.
+func (l DeadLetter) Group() string { return reasons.GroupOf(l.Kind, l.Reason) }
 
 // DeadFilter selects the dead letters that match all of its non-zero fields.
 type DeadFilter struct {

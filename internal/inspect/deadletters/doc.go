@@ -4,6 +4,6 @@
 //   - letters.go finds, reads, replays and drops dead letters.
 //   - index.go keeps a summary of each one in memory, for the queries that the server cannot answer.
 //   - filter.go says which ones a query selects.
-//   - group.go groups them by kind and reason, and reason.go removes the IDs from a reason.
+//   - group.go groups them by kind and reason, from which package reasons removes the IDs.
 //   - recent.go counts the recent ones without reading them.
 package deadletters

@@ -3,21 +3,13 @@ package deadletters
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"hash/fnv"
 	"maps"
 	"slices"
 	"strings"
 
+	"github.com/catga/catga-go/internal/inspect/reasons"
 	"github.com/catga/catga-go/routing/stats"
 )
-
-// GroupOf returns the ID of the Group for a kind and a reason.
-func GroupOf(kind, reason string) string {
-	h := fnv.New64a()
-	_, _ = h.Write([]byte(kind + "\x00" + normalizeReason(reason)))
-	return fmt.Sprintf("%012x", h.Sum64()>>16)
-}
 
 // Groups groups the dead letters that match f, largest group first.
 func (d *Letters) Groups(ctx context.Context, f Filter) ([]stats.DeadGroup, error) {
@@ -42,7 +34,7 @@ func (d *Letters) Groups(ctx context.Context, f Filter) ([]stats.DeadGroup, erro
 			all[id] = g
 		}
 		if !g.varies && reason != g.Reason {
-			g.Reason, g.varies = normalizeReason(reason), true
+			g.Reason, g.varies = reasons.Normalize(reason), true
 		}
 		g.Count, g.Last = g.Count+1, e.Died
 		g.nodes[e.node.Value()], g.from[e.from.Value()] = true, true

@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/inspect/reasons"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/read"
@@ -185,7 +186,7 @@ func (d *Letters) newEntry(m read.Message, previous Entry) Entry {
 		key: unique.Make(m.Header.Get(wire.HeaderKey)), lane: unique.Make(m.Header.Get(wire.HeaderLane)),
 	}
 	if e.kind != previous.kind || e.reason != previous.reason {
-		e.group = unique.Make(GroupOf(e.kind.Value(), e.reason.Value()))
+		e.group = unique.Make(reasons.GroupOf(e.kind.Value(), e.reason.Value()))
 	}
 	return e
 }

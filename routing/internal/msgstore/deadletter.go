@@ -13,6 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/encoding/headers"
 	"github.com/catga/catga-go/internal/inspect/deadletters"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio"
@@ -20,6 +21,7 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 const stackLimit = 4 << 10 // bytes
@@ -112,20 +114,21 @@ func (s *Store) putCopy(ctx context.Context, m *nats.Msg) error {
 }
 
 // parseDeadLetter parses a message of DEAD.
-func (s *Store) parseDeadLetter(m read.Message) deadletters.Letter {
+func (s *Store) parseDeadLetter(m read.Message) stats.DeadLetter {
 	h := m.Header
-	l := deadletters.Letter{
+	l := stats.DeadLetter{
 		Seq: m.Seq, Kind: strings.TrimPrefix(m.Subject, s.dead.Prefix), ID: idOf(h), From: h.Get(wire.HeaderFrom),
 		Node: h.Get(wire.HeaderDeadNode), Reason: h.Get(wire.HeaderDeadReason), Subject: h.Get(wire.HeaderDeadSubject),
-		Sent: sentAt(h, m.Time), Died: m.Time, Header: h, Data: m.Data,
+		Sent: sentAt(h, m.Time), Died: m.Time, Header: h, Key: h.Get(HeaderKey), Lane: h.Get(HeaderLane),
 	}
+	l.Message = stats.Raw{Name: l.Kind, ContentType: h.Get(headers.ContentType), Data: m.Data}
 	l.Stack, _ = strconv.Unquote(h.Get(wire.HeaderDeadStack))
 	l.Attempts, _ = strconv.Atoi(h.Get(wire.HeaderDeadAttempts))
 	return l
 }
 
 // replayDeadLetter sends a dead letter's message again, with its attempt count reset.
-func (s *Store) replayDeadLetter(ctx context.Context, l deadletters.Letter) error {
+func (s *Store) replayDeadLetter(ctx context.Context, l stats.DeadLetter) error {
 	to, isBroadcast, err := s.replayTarget(l)
 	if err != nil {
 		return err
@@ -143,7 +146,7 @@ func (s *Store) replayDeadLetter(ctx context.Context, l deadletters.Letter) erro
 	wire.NoteDeadLetter(header, l.Sent, 0) // The dead letter of an earlier release lacks this header.
 	// The ID is deterministic, so that a second replay is deduplicated if the dead letter could not be removed.
 	header[wire.HeaderMsgID] = []string{fmt.Sprintf("%s%d.%d", wire.ReplayIDPrefix, l.Seq, l.Died.UnixNano())}
-	m := &nats.Msg{Subject: s.Subject(to.Destination(l.Kind)), Header: header, Data: l.Data}
+	m := &nats.Msg{Subject: s.Subject(to.Destination(l.Kind)), Header: header, Data: l.Message.Data}
 	// An event returns to the end of the events, where the order of its key, the limits and rewinds apply to it.
 	if kind := header.Get(wire.HeaderEvent); kind != "" {
 		if subscribed, err := s.hasSubscription(ctx, l.Kind); subscribed {
@@ -156,7 +159,7 @@ func (s *Store) replayDeadLetter(ctx context.Context, l deadletters.Letter) erro
 }
 
 // checkDeadLetterDrop returns an error if the undos of a job depend on a dead letter.
-func (s *Store) checkDeadLetterDrop(ctx context.Context, l deadletters.Letter) error {
+func (s *Store) checkDeadLetterDrop(ctx context.Context, l stats.DeadLetter) error {
 	if l.Header.Get(wire.HeaderID) == "" || l.Header.Get(wire.HeaderEvent) != "" { // Only a sender that chose the ID starts a job.
 		return nil
 	}
@@ -169,7 +172,7 @@ func (s *Store) checkDeadLetterDrop(ctx context.Context, l deadletters.Letter) e
 
 // replayTarget returns where a dead letter is replayed: at its original target or, if that is a node that is gone, at
 // another node that handles the kind. A node's copy of a broadcast goes only to that node, because the others have theirs.
-func (s *Store) replayTarget(l deadletters.Letter) (to Target, isBroadcast bool, err error) {
+func (s *Store) replayTarget(l stats.DeadLetter) (to Target, isBroadcast bool, err error) {
 	to, _ = wire.ParseDestination(s.names.Relative(l.Subject))
 	isBroadcast = to == All || l.Header.Get(wire.HeaderBroadcast) != ""
 	if to == All {

@@ -14,16 +14,16 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/inspect/deadletters"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // letters waits until there are n dead letters.
-func letters(t testing.TB, q *queue.Queue, n int) (all []deadletters.Letter) {
+func letters(t testing.TB, q *queue.Queue, n int) (all []stats.DeadLetter) {
 	t.Helper()
 	natstest.Eventually(t, fmt.Sprint(n, " dead letters"), func() bool {
 		all = nil
@@ -53,7 +53,7 @@ func TestDeadLetter(t *testing.T) {
 	l := letters(t, sender, 1)[0]
 	if l.Kind != "k" || l.ID != "x" || l.From != "sender" || l.Node != "n" || l.Attempts != 2 || l.Subject != "catga.test.work.k" ||
 		l.Reason != "the handler panicked: no luck" || !strings.Contains(l.Stack, "deadletter_test.go") ||
-		l.Header.Get("Color") != "red" || string(l.Data) != "body" ||
+		l.Header.Get("Color") != "red" || string(l.Message.Data) != "body" ||
 		l.Sent.Sub(sent).Abs() > 10*time.Second || l.Died.Before(l.Sent) {
 		t.Errorf("%+v", l)
 	}
@@ -139,8 +139,8 @@ func TestDeadLetterOfTheLargestMessage(t *testing.T) {
 			t.Fatal(err)
 		}
 		l := letters(t, q, 1)[0]
-		if len(l.Data) != len(m.Data) || l.Header.Get("X") != m.Header.Get("X") {
-			t.Errorf("%d of %d bytes are left, and %d of %d of the header", len(l.Data), len(m.Data), len(l.Header.Get("X")), len(m.Header.Get("X")))
+		if len(l.Message.Data) != len(m.Data) || l.Header.Get("X") != m.Header.Get("X") {
+			t.Errorf("%d of %d bytes are left, and %d of %d of the header", len(l.Message.Data), len(m.Data), len(l.Header.Get("X")), len(m.Header.Get("X")))
 		}
 		if err := q.DeadLetters().Replay(t.Context(), l.Seq); err != nil {
 			t.Fatal(err)

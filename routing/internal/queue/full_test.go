@@ -170,7 +170,7 @@ func TestDelayedMessageThatIsTooLarge(t *testing.T) {
 	holds(t, url, "DEAD", 1)
 	holds(t, url, "LATER", 0)
 	for l, err := range q.DeadLetters().List(t.Context(), "k") {
-		if err != nil || l.ID != "x" || len(l.Data) != 2000 || l.Subject != "catga."+cluster+".node.a.k" {
+		if err != nil || l.ID != "x" || len(l.Message.Data) != 2000 || l.Subject != "catga."+cluster+".node.a.k" {
 			t.Errorf("%+v, %v", l, err)
 		}
 	}

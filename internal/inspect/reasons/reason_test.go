@@ -1,4 +1,4 @@
-package deadletters
+package reasons
 
 import (
 	"fmt"
@@ -15,7 +15,7 @@ func TestReasonsThatDifferInAnIDFormOneGroup(t *testing.T) {
 		groups := map[string]bool{}
 		for id := range 1200 {
 			if text := fmt.Sprintf("%x", id); format != "no row %x" || isVariable(text) { // Short hex is like a word.
-				groups[normalizeReason(fmt.Sprintf(format, id))] = true
+				groups[Normalize(fmt.Sprintf(format, id))] = true
 			}
 		}
 		if len(groups) != 1 {
@@ -34,7 +34,7 @@ func TestReasonsThatDifferInAnIDFormOneGroup(t *testing.T) {
 		{"mail to ann@example.com bounced", "mail to bob.b@example.org bounced"},
 		{"took 1.5s", "took 2m3s"},
 	} {
-		if a, b := normalizeReason(pair[0]), normalizeReason(pair[1]); a != b {
+		if a, b := Normalize(pair[0]), Normalize(pair[1]); a != b {
 			t.Errorf("%q become %q and %q", pair, a, b)
 		}
 	}
@@ -49,7 +49,7 @@ func TestDifferentErrorsStayApart(t *testing.T) {
 		groups := map[string]bool{}
 		codes := []int{400, 401, 404, 429, 500, 502, 503}
 		for _, code := range codes {
-			groups[normalizeReason(fmt.Sprintf(format, code))] = true
+			groups[Normalize(fmt.Sprintf(format, code))] = true
 		}
 		if len(groups) != len(codes) {
 			t.Errorf("%q makes the groups %v", format, groups)
@@ -66,7 +66,7 @@ func TestDifferentErrorsStayApart(t *testing.T) {
 		{"failed (SQLSTATE 23505)", "failed (SQLSTATE 40P01)"},
 		{"can't connect, won't retry", "can't parse, won't retry"},
 	} {
-		if a := normalizeReason(pair[0]); a == normalizeReason(pair[1]) {
+		if a := Normalize(pair[0]); a == Normalize(pair[1]) {
 			t.Errorf("%q both become %q", pair, a)
 		}
 	}
@@ -77,8 +77,8 @@ func FuzzNormalizeReason(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, reason string) {
-		if (normalizeReason(reason) == "") != (reason == "") {
-			t.Errorf("%q becomes %q", reason, normalizeReason(reason))
+		if (Normalize(reason) == "") != (reason == "") {
+			t.Errorf("%q becomes %q", reason, Normalize(reason))
 		}
 	})
 }

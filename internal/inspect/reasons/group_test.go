@@ -1,4 +1,4 @@
-package deadletters
+package reasons
 
 import "testing"
 
@@ -9,7 +9,7 @@ func TestSameReason(t *testing.T) {
 		"job 7d444840-9dc0-11d1-b245-5ffdce74fad2":  "job …",
 		"the database is away":                      "the database is away",
 	} {
-		if got := normalizeReason(reason); got != want {
+		if got := Normalize(reason); got != want {
 			t.Errorf("%q becomes %q, want %q", reason, got, want)
 		}
 	}

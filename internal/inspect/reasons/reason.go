@@ -1,6 +1,9 @@
-package deadletters
+// Package reasons groups dead letters by the text of their errors. It has no clock and does no I/O.
+package reasons
 
 import (
+	"fmt"
+	"hash/fnv"
 	"net/http"
 	"regexp"
 	"slices"
@@ -8,8 +11,6 @@ import (
 	"strings"
 	"unicode"
 )
-
-// This file has no clock and does no I/O.
 
 // An error text does not say which of its parts are variable, and the group of a dead letter must not depend on the
 // other dead letters, so the rules in this file are heuristics. When in doubt they keep a part: a cause that is split
@@ -37,8 +38,15 @@ var (
 	idLabel = regexp.MustCompile(`(?i)\b(?:id|unknown|no|not found|not exist|invalid|missing|duplicate)\b[^:]*[:=(\[ ]+$`)
 )
 
-// normalizeReason replaces the parts that vary between occurrences of one error with a placeholder.
-func normalizeReason(reason string) string {
+// GroupOf returns the ID of the group for a kind and a reason.
+func GroupOf(kind, reason string) string {
+	h := fnv.New64a()
+	_, _ = h.Write([]byte(kind + "\x00" + Normalize(reason)))
+	return fmt.Sprintf("%012x", h.Sum64()>>16)
+}
+
+// Normalize replaces the parts that vary between occurrences of one error with a placeholder.
+func Normalize(reason string) string {
 	return compoundValue.ReplaceAllLiteralString(replaceValues(reason), placeholder)
 }
 
