@@ -50,11 +50,7 @@ func Others(where ...Selector) Many { return routing.Others(where...) }
 func Nodes(ids ...string) Many { return routing.Nodes(ids...) }
 
 // Selector matches nodes by their metadata; see [Where]. The zero Selector matches every node. It is an alias of
-// [routing.Selector]:
-//
-//	type Selector struct{ /* unexported fields */ }
-//
-//	func (s Selector) String() string // the expression in its shortest equivalent form
+// [routing.Selector].
 type Selector = routing.Selector
 
 // Where returns a selector for the nodes whose metadata meets every requirement in expr. The syntax is that of
