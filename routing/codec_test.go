@@ -2,10 +2,13 @@ package routing
 
 import (
 	"fmt"
+	"log/slog"
 	"net/url"
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/catga/catga-go/kvregistry"
 )
 
 type frame []byte
@@ -115,7 +118,7 @@ func FuzzDecode(f *testing.F) {
 
 func router(t *testing.T, c Codec) *Router {
 	t.Helper()
-	r, err := New(nil, Config{Cluster: "c", Node: "n", Codec: c})
+	r, err := New(nil, Config{Cluster: "c", Node: "n", Mail: kvregistry.MailKeep, Codec: c, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

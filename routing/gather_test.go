@@ -3,6 +3,7 @@ package routing_test
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"testing"
 	"time"
@@ -18,7 +19,7 @@ func TestGatherOmitsNodeThatHasBegunToLeave(t *testing.T) {
 		ctx, server := t.Context(), natstest.Memory(t)
 		start := func(id string) (*routing.Router, kvregistry.Member) {
 			nc := server.Dial(t)
-			r, err := routing.New(nc, routing.Config{Cluster: "shop", Node: id})
+			r, err := routing.New(nc, routing.Config{Cluster: "shop", Node: id, Mail: kvregistry.MailKeep, Log: slog.New(slog.DiscardHandler)})
 			registry, registryErr := kvregistry.New(nc, kvregistry.Config{Cluster: "shop", Node: id})
 			if err := errors.Join(err, registryErr); err != nil {
 				t.Fatal(err)
