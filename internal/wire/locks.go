@@ -43,7 +43,7 @@ func TaskLock(spread, escapedKey string) string {
 // IsTaskLock reports whether a stored name, or a key of the bucket, belongs to a task.
 func IsTaskLock(stored string) bool { return strings.HasPrefix(stored, taskLockPrefix) }
 
-// ticketSuffix takes the place of the permit in the key of a ticket. It is no number, so 677deb73 ignores the message.
+// ticketSuffix takes the place of the permit in the key of a ticket.
 const ticketSuffix = ".waiter"
 
 // TicketKey returns the key in the [LockFeed] under which the waiters of a lock announce their tickets.
