@@ -13,9 +13,9 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/embedded"
-	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/stats"
 )
 
 // The tests in this file make a Linux directory answer the probes of package provision as Windows or macOS would.
@@ -131,7 +131,7 @@ func TestWindowsServerGetsPortableNames(t *testing.T) {
 	check(t, s.sender.Send(t.Context(), cluster.Any(), cluster.Raw{Name: "order.place"}))
 	natstest.Eventually(t, "the overview counts only the message that is waiting", func() bool {
 		o, err := s.sender.Overview(t.Context())
-		return err == nil && slices.ContainsFunc(o.Kinds, func(k overview.Kind) bool { return k.Kind == "order.place" && k.Waiting == 1 })
+		return err == nil && slices.ContainsFunc(o.Kinds, func(k stats.KindOverview) bool { return k.Kind == "order.place" && k.Waiting == 1 })
 	})
 }
 
