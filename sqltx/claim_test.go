@@ -75,3 +75,16 @@ func TestRenewalReplacesOnlyTheHeartbeat(t *testing.T) {
 		t.Errorf("a late renewal deletes %d rows, want also those of the abandoned claim", len(remove))
 	}
 }
+
+func TestRestoredClusterIsNotItsOwnRival(t *testing.T) {
+	var s claimStore
+	s.setOwner(otherOwner)
+	for _, heartbeat := range []time.Time{time.Now().Add(-time.Second), time.Now()} {
+		s.history = s.history.withReading(map[claimOwner]claim{otherOwner: {owner: otherOwner, heartbeat: heartbeat}}, time.Now())
+	}
+
+	s.setOwner(ownOwner)
+	if err := errors.Join(s.judgeRelay(), s.judgeSend()); err != nil {
+		t.Errorf("the claim from before the restore causes %v", err)
+	}
+}

@@ -39,6 +39,8 @@ type claimStore struct {
 	lastRead    time.Time  // when a reading last ended, even if it failed
 	owner       claimOwner // zero if it is unknown
 	ownerRead   time.Time  // zero unless the owner comes from an existing registry
+	reconnects  uint64     // of the connection when the owner was read
+	formerOwner claimOwner // before a restore, whose claim is no rival
 }
 
 // checkSend returns an error if another cluster would take the rows that this node writes. In a healthy cluster, only its
@@ -78,7 +80,7 @@ func (s *claimStore) judge(matches func(own, other claimOwner) bool) error {
 	if s.owner == (claimOwner{}) {
 		return nil
 	}
-	return s.history.judge(func(other claimOwner) bool { return matches(s.owner, other) }, time.Now())
+	return s.history.judge(func(other claimOwner) bool { return matches(s.owner, other) || matches(s.formerOwner, other) }, time.Now())
 }
 
 func (s *claimStore) hasReadWithin(d time.Duration) bool {
@@ -136,20 +138,30 @@ func (s *claimStore) readRows(ctx context.Context) (ids [][]byte, err error) {
 
 // lookUpOwner asks NATS for the identity of the cluster. After an error, a known one stays.
 func (s *claimStore) lookUpOwner(ctx context.Context) {
+	reconnects := s.db.node.Conn().Stats().Reconnects
 	created, err := s.readRegistryCreation(ctx)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case err == nil:
-		s.owner = newClaimOwner(s.db.node.Cluster(), created, s.db.name)
-		s.ownerRead = time.Now()
+		s.setOwner(newClaimOwner(s.db.node.Cluster(), created, s.db.name))
+		s.reconnects = reconnects
 	case !s.ownerRead.IsZero():
 	case errors.Is(err, jetstream.ErrStreamNotFound): // Before the cluster's first Join, no claim is its own.
 		s.owner = newClaimOwner(s.db.node.Cluster(), time.Time{}, s.db.name)
 	default:
 		s.owner = claimOwner{}
 	}
+}
+
+// setOwner records the owner that NATS has confirmed. The caller must hold the lock.
+func (s *claimStore) setOwner(owner claimOwner) {
+	if owner != s.owner && !s.ownerRead.IsZero() {
+		s.formerOwner = s.owner
+	}
+	s.owner = owner
+	s.ownerRead = time.Now()
 }
 
 func (s *claimStore) readRegistryCreation(ctx context.Context) (time.Time, error) {
@@ -175,7 +187,7 @@ func (s *claimStore) readRegistryCreation(ctx context.Context) (time.Time, error
 // are left to pruneInbox, which uses the same table.
 func (s *claimStore) renew(ctx context.Context) {
 	s.mu.Lock()
-	isStale := time.Since(s.ownerRead) > ownerLifetime
+	isStale := time.Since(s.ownerRead) > ownerLifetime || s.reconnects != s.db.node.Conn().Stats().Reconnects
 	s.mu.Unlock()
 	if isStale {
 		s.lookUpOwner(ctx)
