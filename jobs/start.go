@@ -34,8 +34,8 @@ const (
 //
 // Start is idempotent: if a job with this ID has the same message and key, it changes nothing and returns nil, so it is
 // safe to call again after an error. If that job has another message or key, the new one does not run, and the error wraps
-// [cluster.ErrDuplicate]. Two repeats return nil whatever their message is: that of a handler which is retried or
-// redelivered and passes its context, and that of a workflow for its own child. A job of another kind is always an error.
+// [cluster.ErrDuplicate]. Two repeats return nil whatever their message is: that of a handler whose durable message is
+// retried or redelivered, if it passes its context, and that of a workflow for its own child. A job of another kind is always an error.
 //
 // To get ErrDuplicate for any existing job, pass [FailIfExists]. To rerun a failed job, call [Retry] or pass
 // [ReplaceFailed]. For an ID that can always be started again, pass [Coalesce] or [Reusable]. These three options compare
@@ -184,8 +184,10 @@ func (s *store) startJob(ctx context.Context, req *startRequest) error {
 
 // preparedStart is the start of a plain job before its record and its message are stored.
 type preparedStart struct {
+	store   *store
 	ctx     context.Context // as Config.Sending has returned it
 	event   jobrecord.Start
+	input   cluster.Message // as the caller has passed it
 	message jobrecord.Message
 	parent  *run // nil unless the job becomes a child
 	endSend func(error)
@@ -212,14 +214,16 @@ func (s *store) prepareStart(ctx context.Context, req *startRequest) (*preparedS
 	}
 	sending, m, endSend, err := s.prepareSend(ctx, req.to, req.message, append(slices.Clip(req.opts), cluster.ID(e.ID)))
 	if err == nil {
-		return &preparedStart{ctx: sending, event: s.withMessage(e, m), message: m, parent: parent, endSend: endSend}, nil
+		return &preparedStart{
+			store: s, ctx: sending, event: s.withMessage(e, m), input: req.message, message: m, parent: parent, endSend: endSend,
+		}, nil
 	}
 	// An existing job does not depend on the target or the options of a repeat, or on space in a lane.
 	j, result := s.findRepeated(ctx, e)
 	if result == nil {
 		return nil, err
 	}
-	repeated := preparedStart{ctx: ctx, event: e, parent: parent, endSend: func(error) {}}
+	repeated := preparedStart{store: s, ctx: ctx, event: e, input: req.message, parent: parent, endSend: func(error) {}}
 	return nil, repeated.finish(j, result)
 }
 
@@ -232,7 +236,8 @@ func (p *preparedStart) finish(j record, result error) error {
 
 	// A workflow that resumes repeats the starts before its wait, although the awaited job may have been replaced since.
 	isResuming := p.parent != nil && p.parent.outcomes.hasBegunToAwait(p.event.ID)
-	if errors.Is(result, jobrecord.ErrExists) && !isResuming && isNewWork(p.ctx, &j, p.event) {
+	mayConflict := errors.Is(result, jobrecord.ErrExists) && !isResuming
+	if mayConflict && isNewWork(p.ctx, &j, p.event) && !p.hasInputOf(&j) {
 		return refuseOtherMessage(p.event.ID)
 	}
 	return result

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"time"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobrun"
 	"github.com/catga/catga-go/internal/outcome"
@@ -40,6 +42,20 @@ func isNewWork(ctx context.Context, j *record, e jobrecord.Start) bool {
 
 	first, _ := caller.Repeats.LoadOrStore(e.ID, e.Digest)
 	return first != e.Digest && e.ConflictsWith(j)
+}
+
+// hasInputOf reports whether the input of the job j equals that of the start once it has the same Go type. During a rolling
+// update, a repeat can come from a version whose type has gained or lost a field.
+func (p *preparedStart) hasInputOf(j *record) bool {
+	stored := j.Input.Body
+	if stored == nil {
+		return false
+	}
+
+	decoded := reflect.New(reflect.TypeOf(p.input))
+	err := p.store.router.Decode(cluster.Raw{ContentType: stored.ContentType, Data: stored.Bytes()}, decoded.Interface())
+	input, isMessage := decoded.Elem().Interface().(cluster.Message)
+	return err == nil && isMessage && !isNilMessage(input) && digestMessage(input, j.Key) == p.event.Digest
 }
 
 // refusedMessage returns the message of a committed start that cannot take its ID.

@@ -281,3 +281,52 @@ func TestRepeatedRowOfAReplacedJobIsNoDuplicate(t *testing.T) {
 		}
 	})
 }
+
+func TestRefusedMessageCallsNoHookWithTheIDOfAnotherJob(t *testing.T) {
+	for way, send := range map[string]func(context.Context, *cluster.Node, string, cluster.Message) error{
+		"outbox": startWays["outbox"],
+		"plain": func(ctx context.Context, n *cluster.Node, id string, m cluster.Message) error {
+			return n.Send(ctx, cluster.Any(), m, cluster.ID(id))
+		},
+	} {
+		natstest.Bubble(t, func(t *testing.T) {
+			var hooks journal
+			c := clustertest.New(t)
+			n := c.Node("n", func(n *cluster.Node) {
+				jobs.Handle(n, func(context.Context, *cluster.Msg[flow]) (string, error) { return "ok", nil },
+					cluster.OnDeadLetter(func(_ context.Context, m *cluster.Msg[cluster.Raw], _ error) error {
+						hooks.add(way + " " + m.ID)
+						return nil
+					}))
+			})
+			start(t, n, "x", flow{"first"})
+			c.Settle()
+
+			wantError(t, send(t.Context(), n, "x", flow{"second"}), nil)
+			c.Settle()
+			hooks.want(t)
+			if groups, err := n.DeadLetters().Groups(t.Context(), cluster.DeadFilter{}); len(groups) != 1 || err != nil {
+				t.Errorf("%s: the dead letters are %+v, %v; want one", way, groups, err)
+			}
+		})
+	}
+}
+
+// notedFlow is the next version of flow.
+type notedFlow struct {
+	flow
+	Note string
+}
+
+func TestRepeatByAnotherVersionOfTheTypeIsNoDuplicate(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		var ran journal
+		c := clustertest.New(t)
+		n := c.Node("n", echoFlows(&ran))
+		start(t, n, "x", flow{"first"})
+		c.Settle()
+
+		wantError(t, jobs.Start(t.Context(), n, "x", cluster.Any(), notedFlow{flow: flow{"first"}}), nil)
+		wantError(t, jobs.Start(t.Context(), n, "x", cluster.Any(), notedFlow{flow{"first"}, "new"}), cluster.ErrDuplicate)
+	})
+}

@@ -34,7 +34,7 @@ type Caller struct {
 type Run interface {
 	// Origin describes the message.
 	Origin() Origin
-	// Caller identifies this call of the handler. It is nil outside of a handler.
+	// Caller identifies this call of the handler. It is nil unless the message is durable, because no other is redelivered.
 	Caller() *Caller
 	// TakeRecord returns the entry of the job's record that was read along with those of other messages. It returns false
 	// if there is none, if it is no longer recent, and after the first call.
@@ -68,6 +68,10 @@ type Run interface {
 	// ExplainTimeout adds the time limit of the kind to a failure that has occurred after that limit. err may be nil.
 	ExplainTimeout(err error) error
 }
+
+// ErrNotOwnMessage is the result of the first dead-letter hook for a message that only shares the ID of a job. The dead letter
+// is stored without calling the other hooks, which could otherwise compensate for a job that has succeeded.
+var ErrNotOwnMessage = errors.New("the message does not belong to the job with its ID")
 
 // RunKey is the context key of a [Run].
 type RunKey struct{}

@@ -68,9 +68,17 @@ func TestCallerIdentifiesTheMessageAndItsDelivery(t *testing.T) {
 		t.Errorf("a retry is %+v after %+v, want the same message and another delivery", retried, first)
 	}
 
-	for _, m := range []Message{{Kind: "l", ID: "1"}, {Kind: "k", ID: "2"}, {Kind: "k", ID: "1", Data: []byte("1")}} {
+	for _, m := range []Message{
+		{Kind: "l", ID: "1"},
+		{Kind: "k", ID: "2"},
+		{Kind: "k", ID: "1", Data: []byte("1")},
+		{Kind: "k", ID: "1", Job: jobrun.Origin{Incarnation: "next"}},
+	} {
 		if identify(m).Message == first.Message {
 			t.Errorf("%+v has the identity of another message", m)
 		}
+	}
+	if call := identify(Message{Kind: "k"}); call != nil {
+		t.Errorf("a call has the identity %+v, want none", call)
 	}
 }
