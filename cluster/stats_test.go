@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"runtime"
 	"testing"
 	"time"
@@ -74,11 +75,19 @@ func TestPausedNodeLeavesWorkToOthers(t *testing.T) {
 	}
 }
 
+// connectedLog refers to a connection, as a handler does that publishes its records.
+type connectedLog struct {
+	slog.Handler
+	conn *nats.Conn
+}
+
 // The state that packages keep for a connection must not keep it alive, and with it a server in the same process.
 func TestClosedConnectionIsCollected(t *testing.T) {
 	var conn weak.Pointer[nats.Conn]
 	natstest.Bubble(t, func(t *testing.T) {
-		n := newNode(t, natstest.Memory(t), cluster.Config{Node: "a"})
+		handler := &connectedLog{Handler: slog.DiscardHandler}
+		n := newNode(t, natstest.Memory(t), cluster.Config{Node: "a", Log: slog.New(handler)})
+		handler.conn = n.Conn()
 		cluster.Handle(n, func(context.Context, *cluster.Msg[greeting]) error { return nil })
 		conn = weak.Make(join(t, n).Conn())
 		sendErr := n.Send(t.Context(), cluster.Key("k"), greeting{})

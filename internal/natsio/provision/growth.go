@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"weak"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -46,7 +47,7 @@ const (
 
 // growingStreams holds the streams that the nodes of a connection may enlarge.
 type growingStreams struct {
-	clusters sync.Map // a *slog.Logger for each wire.Cluster whose streams may grow
+	clusters sync.Map // a weak.Pointer[slog.Logger] for each wire.Cluster whose streams may grow
 	streams  sync.Map // a *growingStream by name
 	isUsed   atomic.Bool
 }
@@ -72,19 +73,21 @@ type growingStream struct {
 }
 
 // AllowGrowth lets the writes of a connection enlarge the streams of a cluster. That includes those that the connection
-// never provisions, because another node has created them on first use. Growth is reported to the last log that is not nil.
+// never provisions, because another node has created them on first use. Growth is reported to the last log that is not nil,
+// for as long as the caller keeps that log, and otherwise to [slog.Default].
 func AllowGrowth(nc *nats.Conn, cluster wire.Cluster, log *slog.Logger) {
 	all := natsio.StateOf[growingStreams](nc)
+	ref := weak.Make(log) // The handler of a log can refer to the connection.
 	if log == nil {
-		all.clusters.LoadOrStore(cluster, slog.New(slog.DiscardHandler))
+		all.clusters.LoadOrStore(cluster, ref)
 		return
 	}
-	all.clusters.Store(cluster, log)
+	all.clusters.Store(cluster, ref)
 }
 
 func (s *growingStream) logger(nc *nats.Conn) *slog.Logger {
 	log, _ := natsio.StateOf[growingStreams](nc).clusters.Load(s.cluster)
-	return log.(*slog.Logger)
+	return cmp.Or(log.(weak.Pointer[slog.Logger]).Value(), slog.Default())
 }
 
 // watchGrowth takes a reading of a stream. It returns nil unless the connection may enlarge that stream.
