@@ -3,7 +3,7 @@ module github.com/catga/catga-go/otel
 go 1.26.0
 
 require (
-	github.com/catga/catga-go v0.0.0-20270105222700-b2cbe09fac0f
+	github.com/catga/catga-go v0.0.0-20270106072250-6eac29b7d8a8
 	github.com/nats-io/nats.go v1.56.0
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/metric v1.48.0

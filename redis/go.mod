@@ -3,7 +3,7 @@ module github.com/catga/catga-go/redis
 go 1.26.0
 
 require (
-	github.com/catga/catga-go v0.0.0-20270105222700-b2cbe09fac0f
+	github.com/catga/catga-go v0.0.0-20270106072250-6eac29b7d8a8
 	github.com/nats-io/nats.go v1.56.0
 	github.com/redis/go-redis/v9 v9.24.1
 	go.uber.org/goleak v1.3.0
