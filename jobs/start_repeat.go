@@ -67,7 +67,7 @@ func (s *store) confirmJob(ctx context.Context, j *record) error {
 func (s *store) reportRepeat(j *record, e jobrecord.Start) {
 	isOwn := j.Notes.Incarnation == e.Incarnation || e.Parent != "" && j.IsChildOf(e.Parent, e.ParentIncarnation)
 	isExplained := e.Expected || e.ConflictsWith(j) || e.IsRedelivery(j) // The caller gets an error, or is a handler that runs again.
-	if j.StartedBy == "" && e.IsRedelivery(j) && e.ConflictsWith(j) { // Nothing says which handler has started the job.
+	if j.StartedBy == "" && e.IsRedelivery(j) && e.ConflictsWith(j) {    // Nothing says which handler has started the job.
 		s.warnIfShared(j, e.Digest)
 	}
 	isResumed := j.Lost && j.ID == e.ID && j.HasDigest(e.Digest) // The same message resumes a lost job.
