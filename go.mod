@@ -1,18 +1,18 @@
 module github.com/catga/catga-go
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/cenkalti/backoff/v4 v4.3.0
-	github.com/gofrs/flock v0.13.1
-	github.com/klauspost/compress v1.20.4
+	github.com/gofrs/flock v0.13.2
+	github.com/klauspost/compress v1.21.1
 	github.com/minio/highwayhash v1.0.4
-	github.com/nats-io/jwt/v2 v2.8.3
-	github.com/nats-io/nats-server/v2 v2.15.3
+	github.com/nats-io/jwt/v2 v2.9.1
+	github.com/nats-io/nats-server/v2 v2.15.4
 	github.com/nats-io/nats.go v1.56.0
-	github.com/nats-io/nkeys v0.4.17
+	github.com/nats-io/nkeys v0.5.1
 	go.uber.org/goleak v1.3.0
-	golang.org/x/crypto v0.59.0
+	golang.org/x/crypto v0.62.0
 )
 
 require (

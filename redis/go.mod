@@ -1,6 +1,6 @@
 module github.com/catga/catga-go/redis
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/catga/catga-go v0.0.0-20270106072250-6eac29b7d8a8

@@ -15,7 +15,7 @@ jobs:
     # Pull requests and pushes run the gate, and the nightly run is a hunt.
     runs-on: ubuntu-latest
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init # Some tests create network namespaces.
     timeout-minutes: 360
     steps:

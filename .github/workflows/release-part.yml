@@ -10,7 +10,7 @@ jobs:
   check:
     runs-on: ubuntu-latest
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init # The release check creates network namespaces.
     timeout-minutes: 360
     steps:

@@ -31,7 +31,7 @@ jobs:
     permissions:
       contents: read
     runs-on: ubuntu-latest
-    container: golang:1.26-bookworm # A result counts only for the toolchain that produced it.
+    container: golang:1.27-bookworm # A result counts only for the toolchain that produced it.
     steps:
       - uses: actions/checkout@v4
         with:

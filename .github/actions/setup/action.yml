@@ -18,5 +18,5 @@ runs:
           go-
     - uses: actions/setup-node@v4
       with:
-        node-version: 20
+        node-version: 26
     - uses: mamba-org/setup-micromamba@v2

@@ -1,6 +1,6 @@
 module github.com/catga/catga-go/integration_test/natscli/oldserver
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/nats-io/nats-server/v2
 

@@ -11,7 +11,7 @@ import (
 
 // pinnedToolchain is the version of Go for which overlay.go is written. Any release can change the patched lines, or the
 // order in which a saved case runs, so raise it together with the overlay.
-const pinnedToolchain = "go1.26.8"
+const pinnedToolchain = "go1.27.5"
 
 // findToolchain returns the GOROOT of the pinned toolchain, which the go command downloads unless it is the installed one.
 // If the download fails, the installed toolchain is worth a try.

@@ -1,4 +1,4 @@
-//go:build go1.27 && goexperiment.jsonv2
+//go:build goexperiment.jsonv2
 
 package exactjson
 
@@ -8,7 +8,7 @@ import (
 	"reflect"
 )
 
-// isV2 reports whether encoding/json is built on encoding/json/v2, which is the default from Go 1.27 on. It then calls
+// isV2 reports whether encoding/json is built on encoding/json/v2, as it is without GOEXPERIMENT=nojsonv2. It then calls
 // more methods, and obeys the tag options "embed" and "case:strict".
 const isV2 = true
 
