@@ -28,7 +28,7 @@ func TestKnownMembersAreThoseThatGetDecoded(t *testing.T) {
 		}
 
 		isKnown := true
-		ReportUnknown(reflect.TypeFor[tagged](), stored, func(string) { isKnown = false })
+		reportUnknown(reflect.TypeFor[tagged](), "", stored, func(string) { isKnown = false })
 		if isDecoded := !reflect.ValueOf(v).IsZero(); isKnown != isDecoded {
 			t.Errorf("%s: known = %v, want %v", member, isKnown, isDecoded)
 		}
