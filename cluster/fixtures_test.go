@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/embedded"
@@ -64,8 +65,8 @@ func (d *demo) join(id string, register func(*cluster.Node)) *cluster.Node {
 }
 
 func (d *demo) end() {
-	for i := len(d.close) - 1; i >= 0; i-- {
-		if err := d.close[i](); err != nil {
+	for _, release := range slices.Backward(d.close) {
+		if err := release(); err != nil {
 			panic(err)
 		}
 	}

@@ -37,7 +37,7 @@ func TestUnconfirmedEndDropsOnlyOlderMessages(t *testing.T) {
 		cancel()
 		done := record{ID: "x", Kind: "k", State: jobrecord.Done, Changed: time.Now()}
 		for offset, want := range map[time.Duration]error{-time.Second: nil, time.Second: cluster.ErrSnoozed} {
-			d := delivery{Delivery: jobrecord.Delivery{ID: "x", Kind: "k", Incarnation: "I", Sent: done.Changed.Add(offset)}}
+			d := delivery{ID: "x", Kind: "k", Incarnation: "I", Sent: done.Changed.Add(offset)}
 			if err := w.confirmAndSettle(unreachable, &done, &d, ErrEnded); !errors.Is(err, want) {
 				t.Errorf("a message that was sent %v after the end is settled with %v, want %v", offset, err, want)
 			}

@@ -11,8 +11,8 @@ import (
 func TestConflictDecidesWhoOwnsTheJob(t *testing.T) {
 	waiting := record{ID: "x", Kind: "k", State: jobrecord.Waiting, Revision: 1, Notes: jobrecord.Notes{Incarnation: "I"}}
 	begin := jobrecord.Begin{
-		Delivery: jobrecord.Delivery{ID: "x", Kind: "k", Incarnation: "I", Attempt: 1},
-		Run:      "own", NewIncarnation: "I", Loaded: waiting.Mark(),
+		ID: "x", Kind: "k", Incarnation: "I", Attempt: 1,
+		Run: "own", NewIncarnation: "I", Loaded: waiting.Mark(),
 	}
 
 	for name, c := range map[string]struct {

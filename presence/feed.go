@@ -72,7 +72,7 @@ func (f *feed[T]) append(kind cluster.EventKind, it *item[T]) {
 	defer f.mu.Unlock()
 
 	f.seq++
-	r := &record[T]{Event: Event[T]{Kind: kind, Entry: it.toSighting().toEntry()}, item: it, seq: f.seq}
+	r := &record[T]{Kind: kind, Entry: it.toSighting().toEntry(), item: it, seq: f.seq}
 	earlier := f.byItem[it]
 	if earlier.updated != nil {
 		earlier.updated.supersededBy.Store(r.seq)

@@ -45,7 +45,7 @@ func (p *page) read(ctx context.Context) error {
 	p.full = false
 	size := 0
 	err := p.db.queryCommitted(ctx, p.table.qualify(query), args, func(rows *sql.Rows) (bool, error) {
-		r := &packedjob.Row{Row: wire.Row{Outbox: p.db.election}}
+		r := &packedjob.Row{Outbox: p.db.election}
 		if err := rows.Scan(&r.ID, &r.Subject, &r.Data); err != nil {
 			return false, err
 		}

@@ -65,7 +65,7 @@ func openJetStream(tuned bool) func(context.Context, endpoint) (queue, error) {
 		if err != nil {
 			return nil, err
 		}
-		p := &plain{url: at.URL, subject: cfg.Subjects[0], nc: nc, jobStream: jobStream{stream: cfg.Name, consumer: "workers"}}
+		p := &plain{url: at.URL, subject: cfg.Subjects[0], nc: nc, stream: cfg.Name, consumer: "workers"}
 		if p.js, err = jetstream.New(nc, jetstream.WithPublishAsyncMaxPending(1000)); err != nil {
 			return nil, err
 		}

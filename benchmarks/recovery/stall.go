@@ -29,7 +29,7 @@ type round struct {
 func (c scenario) measureStalls(ctx context.Context, rounds int) (all []round, _ error) {
 	var s system = &fleet{scenario: c}
 	if c.name == caseEtcd {
-		s = &etcdFleet{resources: resources{nodes: c.size}}
+		s = &etcdFleet{nodes: c.size}
 	}
 	defer s.close()
 	if err := startSystem(ctx, s); err != nil {

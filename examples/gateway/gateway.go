@@ -81,7 +81,7 @@ func (g *gateway) serve(ctx context.Context, conn net.Conn) {
 		words = strings.Fields(lines.Text())
 	}
 
-	c := &client{gateway: g, conn: conn, session: session{ID: rand.Text(), User: words[0]}, room: words[1]}
+	c := &client{gateway: g, conn: conn, ID: rand.Text(), User: words[0], room: words[1]}
 	if err := c.chat(ctx, lines); err != nil {
 		show(conn, "* "+err.Error())
 	}

@@ -57,7 +57,7 @@ func newEmptyClusterStage(t *testing.T) (*stage, *testbed.Cluster) {
 	t.Cleanup(func() { pass(time.Minute) }) // Stopped servers leave goroutines that wait for a timer.
 	overtakeRealClock()
 	servers, err := testbed.StartCluster(t.Context(), testbed.ClusterConfig{
-		Config:       testbed.Config{Dir: t.TempDir()},
+		Dir:          t.TempDir(),
 		Servers:      3,
 		Cores:        4,
 		Configure:    func(int, *server.Options) {},

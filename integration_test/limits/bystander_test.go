@@ -30,7 +30,7 @@ type largeLab struct {
 
 func startLargeLab(t *testing.T, servers int) largeLab {
 	all := natstest.StartCluster(t, servers, natstest.ConfigText(smallAccount)).Servers
-	l := largeLab{unevenLab: unevenLab{lab: &lab{T: t, url: all[0].URL()}}}
+	l := largeLab{lab: &lab{T: t, url: all[0].URL()}}
 	l.must(l.joinSender().Leave(l.ctx()))
 
 	isQueue := func(d server.StreamDetail) bool { return d.Name == queueStream }

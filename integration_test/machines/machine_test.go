@@ -96,9 +96,9 @@ func newMachines(t *testing.T, n int) []*machine {
 	var all []*machine
 	for i := range n {
 		name := fmt.Sprint("m", i+1)
-		all = append(all, &machine{machineSpec: machineSpec{
+		all = append(all, &machine{
 			Dir: filepath.Join(root, name), Name: name, Addr: clients[i], Route: routes[i], Peers: routes[:3],
-		}})
+		})
 	}
 	return all
 }

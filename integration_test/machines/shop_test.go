@@ -125,7 +125,7 @@ func newShop(t *testing.T) *shop {
 	s := &shop{t: t, printed: map[string]int{}}
 	ports := natstest.Addrs(t, 3)
 	for i, m := range newMachines(t, 3) {
-		s.copies = append(s.copies, &shopCopy{shopSpec: shopSpec{machineSpec: m.machineSpec, HTTP: ports[i]}})
+		s.copies = append(s.copies, &shopCopy{machineSpec: m.machineSpec, HTTP: ports[i]})
 	}
 	return s
 }

@@ -26,7 +26,7 @@ func (w *world) playInTestKit() {
 		})
 	}
 	advance := func(d duration) {
-		_ = w.recordCall(w.findLive(observer), &call{Op: program.Op{Do: program.Advance, For: d}}, func() error {
+		_ = w.recordCall(w.findLive(observer), &call{Do: program.Advance, For: d}, func() error {
 			kit.Advance(d.Std())
 			return nil
 		})

@@ -84,7 +84,7 @@ func (w *world) playFallingDue() {
 	defer s.close()
 	changes, err := s.play(ctx)
 	if err != nil {
-		changes = append(changes, &dueChange{Op: program.Op{Name: "setup"}, err: err})
+		changes = append(changes, &dueChange{Name: "setup", err: err})
 	}
 	for _, c := range changes {
 		logf("change at the due time: %s, handled: %v, error: %v", c.Name, c.hasRun, c.err)

@@ -69,7 +69,7 @@ func TestAFaultExcusesOnlyWhatItHasTouched(t *testing.T) {
 		h := history{faults: []fault{test.fault}}
 		for i, begin := range []duration{30 * second, 70 * second} {
 			h.runs = append(h.runs, &run{
-				Spec: program.Spec{ID: "m", Key: test.key}, messageID: "m", handler: program.MsgPlain, process: &process{id: "n1"},
+				ID: "m", Key: test.key, messageID: "m", handler: program.MsgPlain, process: &process{id: "n1"},
 				begin: stamp{2 * i, begin}, end: stamp{2*i + 1, begin + second}, outcome: done,
 			})
 		}

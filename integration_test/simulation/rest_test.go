@@ -25,9 +25,9 @@ func (w *world) heal() {
 		var undo program.Op
 		switch op.Do {
 		case program.Pause, program.Abort:
-			undo = program.Op{Do: program.Resume, Spec: program.Spec{Kind: op.Kind}}
+			undo = program.Op{Do: program.Resume, Kind: op.Kind}
 		case program.Schedule:
-			undo = program.Op{Do: program.Unschedule, Spec: program.Spec{ID: op.ID}}
+			undo = program.Op{Do: program.Unschedule, ID: op.ID}
 		default:
 			continue
 		}
@@ -166,7 +166,7 @@ func (w *world) signalWaitingJobs(s snapshot, signaled map[string]bool) (sent bo
 		if !signaled[wait] {
 			signaled[wait] = true
 			sent = true
-			w.perform(program.Op{Do: program.Signal, Spec: program.Spec{ID: j.ID}, Name: name})
+			w.perform(program.Op{Do: program.Signal, ID: j.ID, Name: name})
 		}
 	}
 	return sent

@@ -57,7 +57,7 @@ func (w *world) performRush(ctx context.Context, p *process, op program.Op) {
 	w.recordNodeFault(program.Trap, p.id, op.For) // The other writes of the process are slow too.
 	p.link.SetSyncTime(rushSyncTime)
 	w.spawnAfter(op.For, func() { p.link.SetSyncTime(0) })
-	_ = w.recordCall(p, &call{Op: program.Op{Do: op.Do, Spec: program.Spec{ID: op.ID}}}, func() error {
+	_ = w.recordCall(p, &call{Do: op.Do, ID: op.ID}, func() error {
 		var senders sync.WaitGroup
 		for sender := range rushSenders {
 			var to cluster.Target = cluster.Any()

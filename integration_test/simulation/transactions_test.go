@@ -132,7 +132,7 @@ func (w *world) recordBank() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 
-	scan := &call{Op: program.Op{Do: program.Scan, Name: program.AccountPrefix}}
+	scan := &call{Do: program.Scan, Name: program.AccountPrefix}
 	err := invokeBank(ctx, p, scan)
 
 	w.mu.Lock()

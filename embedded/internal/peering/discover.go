@@ -31,7 +31,7 @@ func Discover(ctx context.Context, spec instance.Spec) Discovery {
 	addrs, hosts, err := resolvePeers(ctx, spec)
 	if err != nil {
 		contact := routegate.Contact{Addr: spec.Peers[0], Outcome: routegate.Unreachable, Err: err}
-		return Discovery{{Sighting: routegate.Sighting{Contact: contact}}}
+		return Discovery{{Contact: contact}}
 	}
 
 	found := make(Discovery, len(addrs))

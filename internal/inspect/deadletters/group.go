@@ -28,8 +28,8 @@ func (d *Letters) Groups(ctx context.Context, f Filter) ([]stats.DeadGroup, erro
 		g := all[id]
 		if g == nil {
 			g = &group{
-				DeadGroup: stats.DeadGroup{ID: id, Kind: e.kind.Value(), Reason: reason, First: e.Died},
-				nodes:     map[string]bool{}, from: map[string]bool{},
+				ID: id, Kind: e.kind.Value(), Reason: reason, First: e.Died,
+				nodes: map[string]bool{}, from: map[string]bool{},
 			}
 			all[id] = g
 		}

@@ -56,7 +56,7 @@ func (g jobGroup) plus(one jobGroup) jobGroup {
 }
 
 func (g jobGroup) toIncident(problem jobmeter.Problem) stats.JobIncident {
-	in := describeIncident("", jobmeter.Incident{Stuck: jobmeter.Stuck{Problem: problem, Example: g.example, Since: g.since}})
+	in := describeIncident("", jobmeter.Incident{Problem: problem, Example: g.example, Since: g.since})
 	in.Jobs = g.jobs
 	in.WaitsFor = g.waitsFor
 	return in

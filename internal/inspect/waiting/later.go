@@ -20,7 +20,7 @@ func InLater(c wire.Cluster, stored read.Message) (Message, bool) {
 	if !once || strings.HasPrefix(stored.Subject, c.ScheduleSubject("")) || IsDeadLetter(c, target) {
 		return Message{}, false
 	}
-	m := Message{Entry: Entry{Seq: stored.Seq}, Stored: stored.Time}
+	m := Message{Seq: stored.Seq, Stored: stored.Time}
 	_, m.Kind = wire.ParseDestination(c.Destination(target))
 	m.Failures, _ = strconv.Atoi(h.Get(wire.HeaderFailures))
 	switch deliveries, _ := strconv.Atoi(h.Get(wire.HeaderDeliveries)); {

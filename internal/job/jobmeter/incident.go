@@ -82,7 +82,7 @@ func (all Reports) FindFailing(now time.Time) (Incident, bool) {
 // many minutes to fill with failures, or never do.
 func (all Reports) findStreak(now time.Time) (Incident, bool) {
 	lastSuccess := all.findLastSuccess()
-	in := Incident{Stuck: Stuck{Problem: JobsFailing}}
+	in := Incident{Problem: JobsFailing}
 	isCurrent := false
 	for _, r := range all {
 		for _, f := range r.Streak {

@@ -90,7 +90,7 @@ func (m *Meter) Register(kind string) {
 func (m *Meter) kindOf(name string) *kindMeter {
 	k := m.kinds[name]
 	if k == nil {
-		k = &kindMeter{Report: Report{LastFailures: map[Counter]Example{}}}
+		k = &kindMeter{LastFailures: map[Counter]Example{}}
 		m.kinds[name] = k
 	}
 	return k

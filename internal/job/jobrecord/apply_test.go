@@ -47,7 +47,7 @@ func nameEvent(e Event) string {
 func begin(name string, change func(*Begin)) variant {
 	return variant{name, func(r *Record) Event {
 		e := Begin{
-			Delivery:       Delivery{ID: "x", Kind: "k", Incarnation: own, Attempt: 1, Sent: now.Add(-time.Hour)},
+			ID: "x", Kind: "k", Incarnation: own, Attempt: 1, Sent: now.Add(-time.Hour),
 			Run:            "run",
 			NewIncarnation: own,
 			Loaded:         r.Mark(),

@@ -18,7 +18,7 @@ func TestMain(m *testing.M) { natstest.Main(m) }
 // A row that ends in "?" is held.
 func parseRows(words []string) (rows []*Row) {
 	for i, word := range words {
-		r := &Row{Row: wire.Row{ID: int64(i)}, Subject: "work", Data: []byte("{}")}
+		r := &Row{ID: int64(i), Subject: "work", Data: []byte("{}")}
 		switch word[0] {
 		case '+':
 			r.Data = Wrap(wire.JobKey(word[1:2]), r.Data, r.Data)

@@ -276,7 +276,7 @@ func TestEnsureRepeatsLostRequests(t *testing.T) {
 				return map[string]any{"error": jetstream.APIError{Code: 404, ErrorCode: jetstream.JSErrCodeStreamNotFound}}
 			},
 			"$JS.API.INFO": func(*nats.Msg) any {
-				return jetstream.AccountInfo{Tier: jetstream.Tier{Limits: jetstream.AccountLimits{MaxMemory: -1}}}
+				return jetstream.AccountInfo{Limits: jetstream.AccountLimits{MaxMemory: -1}}
 			},
 			"$JS.API.STREAM.CREATE.S": func(m *nats.Msg) any {
 				var c jetstream.StreamConfig

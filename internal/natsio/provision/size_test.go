@@ -26,12 +26,12 @@ func TestQuota(t *testing.T) {
 		"no limits":            {&jetstream.AccountInfo{Tier: limits(open)}, 3, 5, 1024 * mb, jetstream.FileStorage},
 		"limit per stream":     {&jetstream.AccountInfo{Tier: limits(jetstream.AccountLimits{MaxStore: -1, StoreMaxStreamBytes: 100 * mb})}, 1, 5, 100 * mb, jetstream.FileStorage},
 		"limit of the account": {&jetstream.AccountInfo{Tier: limits(jetstream.AccountLimits{MaxStore: 1800 * mb})}, 3, 5, 100 * mb, jetstream.FileStorage},
-		"some of it is used": {&jetstream.AccountInfo{Tier: jetstream.Tier{
+		"some of it is used": {&jetstream.AccountInfo{
 			Store: 100 * mb, ReservedStore: 400 * mb, Limits: jetstream.AccountLimits{MaxStore: 1000 * mb},
-		}}, 1, 5, 100 * mb, jetstream.FileStorage},
-		"all of it is used": {&jetstream.AccountInfo{Tier: jetstream.Tier{
+		}, 1, 5, 100 * mb, jetstream.FileStorage},
+		"all of it is used": {&jetstream.AccountInfo{
 			Store: 1000 * mb, Limits: jetstream.AccountLimits{MaxStore: 1000 * mb},
-		}}, 1, 5, 0, jetstream.FileStorage},
+		}, 1, 5, 0, jetstream.FileStorage},
 		"tier, limits per replica": {&jetstream.AccountInfo{Tiers: map[string]jetstream.Tier{
 			"R1": limits(open), "R3": limits(jetstream.AccountLimits{MaxStore: 600 * mb}),
 		}}, 3, 5, 100 * mb, jetstream.FileStorage},

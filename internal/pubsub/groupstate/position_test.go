@@ -34,8 +34,8 @@ func TestApplyRecoversTheRetryState(t *testing.T) {
 		run    Run
 		want   Attempts
 	}{
-		"a failure":             {Attempts{Failures: 1}, Run{Term: term, Attempts: Attempts{Failures: 2}}, Attempts{Failures: 2}},
-		"an earlier failure":    {Attempts{Failures: 2}, Run{Term: term, Attempts: Attempts{Failures: 1}}, Attempts{Failures: 2}},
+		"a failure":             {Attempts{Failures: 1}, Run{Term: term, Failures: 2}, Attempts{Failures: 2}},
+		"an earlier failure":    {Attempts{Failures: 2}, Run{Term: term, Failures: 1}, Attempts{Failures: 2}},
 		"a snooze":              {Attempts{Failures: 1}, Run{Term: term, Attempts: snoozed}, snoozed},
 		"a snooze that is over": {Attempts{Failures: 1, Snoozed: 40}, Run{Term: term, Attempts: snoozed}, Attempts{Failures: 1, Snoozed: 40}},
 		"running at a takeover": {Attempts{}, Run{Term: term - 1, Reported: term, Attempts: snoozed}, snoozed},
@@ -65,8 +65,8 @@ func TestCoversReadsThePositionAndNotTheTerm(t *testing.T) {
 		"before the mark":    {Run{Kind: "kind", Position: "p", Key: "key", Seq: 4, Done: true}, true},
 		"at the mark":        {Run{Kind: "kind", Position: "p", Key: "key", Seq: 5, Done: true}, false},
 		"after the position": {Run{Kind: "kind", Position: "p", Seq: 7, Done: true}, false},
-		"a recorded failure": {Run{Kind: "kind", Position: "p", Key: "key", Seq: 5, Attempts: Attempts{Failures: 1}}, true},
-		"a later failure":    {Run{Kind: "kind", Position: "p", Key: "key", Seq: 5, Attempts: Attempts{Failures: 2}}, false},
+		"a recorded failure": {Run{Kind: "kind", Position: "p", Key: "key", Seq: 5, Failures: 1}, true},
+		"a later failure":    {Run{Kind: "kind", Position: "p", Key: "key", Seq: 5, Failures: 2}, false},
 		"dropped":            {Run{Kind: "kind", Position: "p", Seq: 20, Done: true}, true},
 		"rewound":            {Run{Kind: "kind", Position: "old", Seq: 7, Done: true}, true},
 		"unsubscribed":       {Run{Kind: "other", Position: "p", Seq: 7, Done: true}, true},

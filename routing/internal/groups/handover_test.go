@@ -17,7 +17,7 @@ func TestHandoverReachesTheCheckpointAndTheQueues(t *testing.T) {
 
 	runs := []groupstate.Run{
 		{Seq: 1, Key: "a", Done: true},
-		{Seq: 2, Key: "b", Attempts: groupstate.Attempts{Failures: 3}},
+		{Seq: 2, Key: "b", Failures: 3},
 		{Seq: 4, Done: true},
 	}
 	for i := range runs {

@@ -19,8 +19,8 @@ func newOfflineDispatcher() (*dispatcher, *subscription, *strings.Builder) {
 	stored.Log = slog.New(slog.NewTextHandler(log, nil))
 	s := &subscription{kind: "billing.from.ORDERS", start: &groupstate.Position{}}
 	return &dispatcher{
-		Groups: &Groups{Config: Config{Store: stored}},
-		queues: queues{subs: []*subscription{s}, keys: map[keyID]*key{}},
+		Groups: &Groups{Store: stored},
+		subs:   []*subscription{s}, keys: map[keyID]*key{},
 	}, s, log
 }
 

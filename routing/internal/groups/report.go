@@ -33,8 +33,10 @@ func (d *dispatcher) estimateBacklog(s *subscription, seq uint64) uint64 {
 // describe returns the state of the first event of a key, which is in the line l. It lacks the event's ID.
 func (d *dispatcher) describe(k *key, l *line) waiting.Message {
 	failure := cmp.Or(l.failure, &waiting.Failure{Since: d.tookOver.UTC()}) // A checkpoint does not say when they began.
-	m := waiting.Message{Kind: l.sub.kind, Stored: time.Unix(0, l.entries[0].stored).UTC(), Failure: *failure}
-	m.Entry = waiting.Entry{Seq: l.entries[0].seq, Failures: l.Failures, Assigned: k.running}
+	m := waiting.Message{
+		Kind: l.sub.kind, Stored: time.Unix(0, l.entries[0].stored).UTC(), Failure: *failure,
+		Entry: waiting.Entry{Seq: l.entries[0].seq, Failures: l.Failures, Assigned: k.running},
+	}
 	if l.RetryAt > 0 {
 		m.Due = d.clock.ToLocal(time.UnixMilli(l.RetryAt)).UTC() // See overview.ConvertTimes.
 	}

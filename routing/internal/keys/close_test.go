@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/msgstore"
@@ -18,7 +17,7 @@ import (
 func TestCloseWhileNATSHangs(t *testing.T) {
 	proxy := natstest.NewProxy(t, natstest.Start(t).URL())
 	var none *members.View
-	view := none.Next([]members.Member{{Member: kvregistry.Member{ID: "n", Kinds: []string{"k"}, Mail: "wait"}}}, true)
+	view := none.Next([]members.Member{{ID: "n", Kinds: []string{"k"}, Mail: "wait"}}, true)
 	dispatches := make(chan struct{}, msgstore.Partitions)
 	k, err := New(natstest.Dial(t, proxy.URL()), Config{
 		Cluster: "test", Queue: &queue.Queue{Store: &msgstore.Store{}}, Node: "n", Log: slog.New(slog.DiscardHandler),

@@ -189,7 +189,7 @@ func (l *lab) next(partition int) string {
 		if _, ok := now.Member(id); ok {
 			continue
 		}
-		then := now.Next(append(all, members.Member{Member: kvregistry.Member{ID: id, Kinds: []string{"k"}, Mail: "wait"}}), true)
+		then := now.Next(append(all, members.Member{ID: id, Kinds: []string{"k"}, Mail: "wait"}), true)
 		if members.Owner(keyLayout{}.lockName(partition), then.Workers("")) == id {
 			return id
 		}

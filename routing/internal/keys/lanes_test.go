@@ -103,7 +103,7 @@ func (d *dispatcher) listAll() map[uint64]bool {
 
 // takeOver replaces the dispatcher, and returns how many messages it has read from the stream.
 func (w *laneModel) takeOver() (read int) {
-	w.d, w.running = &dispatcher{recoveredState: recoveredState{previous: decodeJSON[checkpoint](w.saved)}}, nil
+	w.d, w.running = &dispatcher{previous: decodeJSON[checkpoint](w.saved)}, nil
 	d := w.d
 	d.initPositions()
 	d.queues.resumeFrom(d.previous, w.now)

@@ -13,7 +13,6 @@ import (
 	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/msgstore"
@@ -175,7 +174,7 @@ func TestManyKeysCostFewCalls(t *testing.T) {
 
 // The limit follows the offers of the workers, however long the backlog lasts.
 func TestWindowFollowsOffers(t *testing.T) {
-	w, workers := newWindow(), []*members.Member{{Member: kvregistry.Member{Token: "a"}}, {Member: kvregistry.Member{Token: "b"}}, {Member: kvregistry.Member{Token: "without an offer"}}}
+	w, workers := newWindow(), []*members.Member{{Token: "a"}, {Token: "b"}, {Token: "without an offer"}}
 	for range 200 {
 		w.running = w.limit
 		w.widen(true)

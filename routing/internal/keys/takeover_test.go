@@ -15,7 +15,6 @@ import (
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/members"
@@ -337,7 +336,7 @@ func TestOldMessageWaitsForItsNode(t *testing.T) {
 	if err != nil || !ok {
 		t.Fatal(ok, err)
 	}
-	l.set(members.Member{Member: kvregistry.Member{ID: "gone", Token: "gone", Kinds: []string{"gone"}, Mail: "wait"}, State: members.Left})
+	l.set(members.Member{ID: "gone", Token: "gone", Kinds: []string{"gone"}, Mail: "wait", State: members.Left})
 	d := ofKeys(&dispatcher{Keys: n.Keys, partition: 3, term: term{t.Context(), 1}, ctx: t.Context(), loop: dispatch.NewLoop(t.Context(), 0)})
 	d.queues.add(&message{seq: stored.Seq, key: key, kind: "gone", stored: time.Now().Add(-73 * time.Hour)})
 	d.queues.forKind("gone").unhandledSince = time.Now().Add(-5 * time.Hour)
@@ -363,7 +362,7 @@ func TestPauseWhileDispatchersChange(t *testing.T) {
 	next := func(fence uint64) *dispatcher {
 		return ofKeys(&dispatcher{
 			Keys: n.Keys, partition: 3, term: term{t.Context(), fence}, ctx: t.Context(),
-			recoveredState: recoveredState{done: map[uint64]bool{}, runs: map[uint64]*pendingRun{}},
+			done: map[uint64]bool{}, runs: map[uint64]*pendingRun{},
 		})
 	}
 	if _, err := next(old.Term).saveCheckpoint(t.Context(), old, revision); err != nil {
@@ -402,7 +401,7 @@ func TestTakeoverKeepsOnlyASnoozeThatIsNewerThanTheCheckpoint(t *testing.T) {
 
 				d := ofKeys(&dispatcher{
 					Keys: n.Keys, partition: 3, term: term{t.Context(), old.Term + 1}, ctx: t.Context(),
-					recoveredState: recoveredState{done: map[uint64]bool{}, runs: map[uint64]*pendingRun{}},
+					done: map[uint64]bool{}, runs: map[uint64]*pendingRun{},
 				})
 				if _, err := d.saveCheckpoint(t.Context(), old, revision); err != nil {
 					t.Fatal(err)
@@ -433,7 +432,7 @@ func TestReportDoesNotFinishALaterMessageWithTheSameSequence(t *testing.T) {
 		"a later message":  {stored, stored + 1, false},
 		"an unknown time":  {0, stored + 1, true},
 	} {
-		d := &dispatcher{recoveredState: recoveredState{done: map[uint64]bool{}, storedBy: map[uint64]int64{}}}
+		d := &dispatcher{done: map[uint64]bool{}, storedBy: map[uint64]int64{}}
 		if err := d.applyReport("worker", workerReport{Done: encodeDeltas([]uint64{7}), Newest: c.newest}); err != nil {
 			t.Fatal(err)
 		}

@@ -22,11 +22,11 @@ func newLedger(limit flow.KindLimit, now time.Time, tokens ...string) *ledger {
 func TestANewArbiterCountsWhatIsRunning(t *testing.T) {
 	now := time.Now()
 	l := newLedger(flow.KindLimit{Concurrency: 3}, now, "a", "b")
-	l.record(report{Token: "a", counts: counts{Asked: 5}}, now)
+	l.record(report{Token: "a", Asked: 5}, now)
 	if l.grant(now); l.find("a").Granted != 0 {
 		t.Error("a permit was granted before every node had reported")
 	}
-	l.record(report{Token: "b", counts: counts{Asked: 2, Granted: 2}}, now)
+	l.record(report{Token: "b", Asked: 2, Granted: 2}, now)
 	if by, _ := l.grant(now); l.find("a").Granted != 1 || by != stats.BottleneckClusterLimit {
 		t.Errorf("%d permits were granted beside two handlers, held by %q", l.find("a").Granted, by)
 	}
@@ -39,14 +39,14 @@ func TestANewArbiterCountsWhatIsRunning(t *testing.T) {
 func TestRateSurvivesTheArbiterAndIsRefunded(t *testing.T) {
 	now := time.Now()
 	l := newLedger(flow.KindLimit{Rate: 1, Per: time.Minute}, now, "a")
-	l.record(report{Token: "a", counts: counts{Asked: 2}, Idle: new(20 * time.Second)}, now)
+	l.record(report{Token: "a", Asked: 2, Idle: new(20 * time.Second)}, now)
 	by, due := l.grant(now)
 	if by != stats.BottleneckKindRate || due.Sub(now) != 40*time.Second {
 		t.Fatalf("held by %q for %v, want the rest of the minute", by, due.Sub(now))
 	}
 	l.grant(due)
 	for range 2 { // A repeated report refunds nothing.
-		l.record(report{Token: "a", counts: counts{Asked: 3, Granted: 1, Returned: 1, Refunded: 1}}, due)
+		l.record(report{Token: "a", Asked: 3, Granted: 1, Returned: 1, Refunded: 1}, due)
 	}
 	if l.grant(due); l.find("a").Granted != 2 {
 		t.Errorf("%d permits were granted after one refund, want 2", l.find("a").Granted)

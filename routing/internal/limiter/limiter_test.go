@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/kvregistry"
 	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/members"
@@ -24,7 +23,7 @@ func TestNodesThatCannotReportDoNotStallTheKind(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		server, log := natstest.Memory(t), slog.New(slog.DiscardHandler)
 		member := func(id string, state members.State) members.Member {
-			return members.Member{Member: kvregistry.Member{ID: id, Token: id, Kinds: []string{"k"}, Mail: "keep"}, State: state}
+			return members.Member{ID: id, Token: id, Kinds: []string{"k"}, Mail: "keep", State: state}
 		}
 		view := (*members.View)(nil).Next([]members.Member{
 			member("new", members.Alive), member("older-release", members.Alive), member("drained", members.Leaving),

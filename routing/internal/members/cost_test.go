@@ -3,14 +3,12 @@ package members
 import (
 	"fmt"
 	"testing"
-
-	"github.com/catga/catga-go/kvregistry"
 )
 
 func TestNextDoesNotAllocatePerMember(t *testing.T) {
 	all := make([]Member, 1000)
 	for i := range all {
-		all[i] = Member{Member: kvregistry.Member{ID: fmt.Sprint("node-", i), Token: "t", Kinds: []string{"a"}}}
+		all[i] = Member{ID: fmt.Sprint("node-", i), Token: "t", Kinds: []string{"a"}}
 	}
 	v := (*View)(nil).Next(all, true)
 	if got := testing.AllocsPerRun(5, func() { v = v.Next(all, true) }); got > 20 {

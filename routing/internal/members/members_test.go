@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/catga/catga-go/internal/policy/selector"
-	"github.com/catga/catga-go/kvregistry"
 )
 
 // view makes a view from "id state kind,kind zone", one member for each word list.
@@ -13,7 +12,7 @@ func view(before *View, members ...string) *View {
 	var all []Member
 	for _, text := range members {
 		f := strings.Fields(text + " alive k z")
-		m := Member{Member: kvregistry.Member{ID: f[0], Token: "token-of-" + f[0], Metadata: map[string]string{}}}
+		m := Member{ID: f[0], Token: "token-of-" + f[0], Metadata: map[string]string{}}
 		if len(strings.Fields(text)) > 1 {
 			m.State = map[string]State{"alive": Alive, "leaving": Leaving, "left": Left, "lost": Lost}[f[1]]
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 func member(id string, incarnation int, state members.State, kinds ...string) members.Member {
-	return members.Member{Member: kvregistry.Member{ID: id, Token: fmt.Sprint(incarnation), Kinds: kinds, Mail: kvregistry.MailKeep}, State: state}
+	return members.Member{ID: id, Token: fmt.Sprint(incarnation), Kinds: kinds, Mail: kvregistry.MailKeep, State: state}
 }
 
 func view(all []members.Member) *members.View {
@@ -104,7 +104,7 @@ func TestReleases(t *testing.T) {
 
 func TestTasks(t *testing.T) {
 	node := func(state members.State, mail kvregistry.MailPolicy) members.Member {
-		return members.Member{Member: kvregistry.Member{ID: "n", Mail: mail, Kinds: []string{"k"}}, State: state}
+		return members.Member{ID: "n", Mail: mail, Kinds: []string{"k"}, State: state}
 	}
 	mailbox := msgstore.Contents{Mailboxes: map[string]bool{"n": false}}
 	chosen := msgstore.Contents{Mailboxes: map[string]bool{"n": true}}

@@ -56,7 +56,7 @@ func TestKilledProcess(t *testing.T) {
 			a := c.join(t, "a", kvregistry.MailKeep, "k")
 			a.Kinds["k"].Pause()
 			process := natstest.Spawn(t, natstest.Role(nodeSpec{server.URL()}))
-			lost := members.Member{Member: kvregistry.Member{ID: "lost", Token: "t", Kinds: []string{"k"}, Mail: kvregistry.MailReroute}}
+			lost := members.Member{ID: "lost", Token: "t", Kinds: []string{"k"}, Mail: kvregistry.MailReroute}
 			c.set(lost)
 			var ids []string
 			for i := range 50 {

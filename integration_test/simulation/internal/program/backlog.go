@@ -24,11 +24,11 @@ func (g *generator) addBacklog() {
 	p := &g.program
 	p.Slots = backlogSlots
 	p.Pool = 0
-	create := Op{Do: Start, Batch: len(p.Ops) + 1, Spec: Spec{Kind: JobPlain}}
+	create := Op{Do: Start, Batch: len(p.Ops) + 1, Kind: JobPlain}
 	if g.on[string(Send)] && g.oneIn(3) {
-		create = Op{Do: Send, Spec: Spec{Kind: MsgPlain}}
+		create = Op{Do: Send, Kind: MsgPlain}
 	}
-	ops := []Op{{Do: Pause, Spec: Spec{Kind: create.Kind}, For: 3 * Second}}
+	ops := []Op{{Do: Pause, Kind: create.Kind, For: 3 * Second}}
 	slowFrom := pick(g, backlogSize, backlogSize/2) // From there on, enough handlers are slow to block one node.
 	for i := range backlogSize {
 		create.ID = fmt.Sprintf("%cb%d", create.Kind[0], i)
@@ -54,7 +54,7 @@ func (g *generator) chooseDisturbance(created Op) Op {
 		return g.chooseFault()
 	}
 	if created.Do == Start && g.oneIn(2) {
-		return Op{Do: Cancel, Spec: Spec{ID: created.ID}}
+		return Op{Do: Cancel, ID: created.ID}
 	}
 	return g.chooseArguments(pickEnabled(g, Drop, Drop, Drop, Drop, Pause, PauseNode), created.Spec)
 }

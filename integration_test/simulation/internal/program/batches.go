@@ -24,8 +24,10 @@ func (g *generator) addBatch() {
 	}
 	batch := []Op{*first}
 	for range size {
-		op := Op{Do: Start, Batch: first.Batch, Node: first.Node, Deadline: first.Deadline}
-		op.Spec = Spec{ID: fmt.Sprint("j", len(g.created)), Kind: JobPlain}
+		op := Op{
+			Do: Start, Batch: first.Batch, Node: first.Node, Deadline: first.Deadline,
+			Spec: Spec{ID: fmt.Sprint("j", len(g.created)), Kind: JobPlain},
+		}
 		if !isCrowd {
 			op.Spec = g.chooseJob(op.ID, 0)
 		}

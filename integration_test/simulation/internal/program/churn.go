@@ -50,7 +50,7 @@ func (g *generator) addChurn() {
 		op := Op{Node: 1 + g.IntN(pods)}
 		switch {
 		case g.oneIn(3):
-			op = Op{Do: TellPods, Spec: Spec{After: pick(g, 0, 0, 20*Second), Zone: pick(g, "", "", "", ZoneOf(1), Nowhere)}}
+			op = Op{Do: TellPods, After: pick(g, 0, 0, 20*Second), Zone: pick(g, "", "", "", ZoneOf(1), Nowhere)}
 		case g.oneIn(10):
 			op = Op{Do: RestartBroker}
 		case isRunning[op.Node]:

@@ -29,7 +29,7 @@ func (g *generator) addDiskLoss() {
 		Do:     LoseDisks,
 		Server: 1 + g.IntN(p.Servers),
 		For:    pick(g, Second, 12*Second, 25*Second),
-		Spec:   Spec{After: pick(g, 0, 20*Millisecond, 100*Millisecond)},
+		After:  pick(g, 0, 20*Millisecond, 100*Millisecond),
 	})
 }
 

@@ -57,7 +57,7 @@ func (g *generator) addPushes() {
 	if len(candidates) == 0 || flows.oneIn(8) {
 		candidates = g.jobs
 	}
-	op := Op{Do: Push, Spec: Spec{ID: flows.pickRecent(candidates).ID}}
+	op := Op{Do: Push, ID: flows.pickRecent(candidates).ID}
 	for i := range 1 + flows.IntN(4) {
 		if isRepeated := i > 0 && op.Unique && flows.oneIn(2); !isRepeated {
 			op.Name = pick(flows, "p", "p", "q")

@@ -26,19 +26,19 @@ func (g *generator) addHotKey() {
 	if g.on[string(Publish)] && (!g.on[string(Send)] || g.oneIn(2)) {
 		verb, kind, handler = Publish, EventB, Subscription(PlainGroup, EventB)
 	}
-	ops := []Op{{Do: Pause, Spec: Spec{Kind: handler}}}
+	ops := []Op{{Do: Pause, Kind: handler}}
 	for i := range hotKeySize {
 		s := Spec{ID: fmt.Sprint("hot", i), Kind: kind, Key: "hot", Script: []Act{{Do: Work, For: hotKeyWork}}}
 		ops = append(ops, Op{Wait: Millisecond, Do: verb, Spec: s})
 	}
 	ops[1].Wait = Second
-	ops = append(ops, Op{Wait: 2 * Second, Do: Resume, Spec: Spec{Kind: handler}})
+	ops = append(ops, Op{Wait: 2 * Second, Do: Resume, Kind: handler})
 	removals := len(ops)
 	if verb == Publish && g.oneIn(2) {
-		ops = append(ops, Op{Do: Skip, Node: g.IntN(p.Nodes + 1), Name: PlainGroup, Spec: Spec{Kind: EventB}})
+		ops = append(ops, Op{Do: Skip, Node: g.IntN(p.Nodes + 1), Name: PlainGroup, Kind: EventB})
 	} else {
 		for i := hotKeySize * 2 / 3; i < hotKeySize; i += 5 {
-			ops = append(ops, Op{Do: Drop, Spec: Spec{ID: fmt.Sprint("hot", i), Kind: handler}})
+			ops = append(ops, Op{Do: Drop, ID: fmt.Sprint("hot", i), Kind: handler})
 		}
 	}
 	ops[removals].Wait = hotKeySize*hotKeyWork*2/3 + Duration(g.IntN(200))*Millisecond

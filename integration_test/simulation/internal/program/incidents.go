@@ -26,13 +26,13 @@ func (g *generator) addIncidents() {
 	p.Backoff = 10 * Second
 	giveUp := Act{Do: Permanent, Times: 1}
 	p.Ops = append(p.Ops,
-		Op{Wait: 20 * Second, Do: Start, Spec: Spec{ID: "jiu", Kind: JobPlain, Script: []Act{{Do: Undo, Times: pick(g, 5, 6)}, giveUp}}},
-		Op{Do: Start, Spec: Spec{ID: "jiq0", Kind: JobLanes, Script: []Act{giveUp}}},
-		Op{Do: Start, Spec: Spec{ID: "jiq1", Kind: JobLanes, Script: []Act{giveUp}}},
-		Op{Do: Start, Spec: Spec{ID: "jiq2", Kind: JobLanes, Script: []Act{giveUp}}},
-		Op{Do: Publish, Spec: Spec{ID: "ei", Kind: EventB, Key: pick(g, "", "incident"), Script: []Act{{Do: Fail, Times: 5}}}},
-		Op{Do: Start, Spec: Spec{ID: "jis", Kind: JobLimit, Script: []Act{{Do: Sleep, For: 10 * Second}}}},
-		Op{Wait: 5 * Second, Do: Signal, Spec: Spec{ID: "jis"}, Name: "a"},
+		Op{Wait: 20 * Second, Do: Start, ID: "jiu", Kind: JobPlain, Script: []Act{{Do: Undo, Times: pick(g, 5, 6)}, giveUp}},
+		Op{Do: Start, ID: "jiq0", Kind: JobLanes, Script: []Act{giveUp}},
+		Op{Do: Start, ID: "jiq1", Kind: JobLanes, Script: []Act{giveUp}},
+		Op{Do: Start, ID: "jiq2", Kind: JobLanes, Script: []Act{giveUp}},
+		Op{Do: Publish, ID: "ei", Kind: EventB, Key: pick(g, "", "incident"), Script: []Act{{Do: Fail, Times: 5}}},
+		Op{Do: Start, ID: "jis", Kind: JobLimit, Script: []Act{{Do: Sleep, For: 10 * Second}}},
+		Op{Wait: 5 * Second, Do: Signal, ID: "jis", Name: "a"},
 	)
 	wait := 20 * Second
 	for i := range 12 {
@@ -43,7 +43,7 @@ func (g *generator) addIncidents() {
 	}
 	p.Ops = append(p.Ops, Op{Wait: 19 * Second, Do: Status})
 	for i := range 6 {
-		p.Ops = append(p.Ops, Op{Wait: 5 * Second, Do: Call, Node: 1, Spec: Spec{ID: fmt.Sprint("qi", i)}, Fails: true})
+		p.Ops = append(p.Ops, Op{Wait: 5 * Second, Do: Call, Node: 1, ID: fmt.Sprint("qi", i), Fails: true})
 	}
 	p.Ops = append(p.Ops, Op{Wait: 2 * Second, Do: Status})
 	if g.on[useFaults] {
@@ -55,10 +55,10 @@ func (g *generator) addIncidents() {
 // them keeps crashing, so that only the stored facts are left.
 func (g *generator) addLastingIncidents() {
 	p := &g.program
-	p.Ops = append(p.Ops, Op{Do: Start, Spec: Spec{ID: "jix", Kind: JobPlain, Script: []Act{{Do: Undo, Times: 6}, {Do: Reject}}}})
+	p.Ops = append(p.Ops, Op{Do: Start, ID: "jix", Kind: JobPlain, Script: []Act{{Do: Undo, Times: 6}, {Do: Reject}}})
 	for i := range 3 {
 		job := Spec{ID: fmt.Sprint("jit", i), Kind: JobLanes, Script: []Act{{Do: AwaitSignal, Name: "a", For: 150 * Second}}}
-		p.Ops = append(p.Ops, Op{Do: Start, Spec: job}, Op{Wait: Second, Do: Signal, Spec: Spec{ID: job.ID}, Name: MisnamedSignal})
+		p.Ops = append(p.Ops, Op{Do: Start, Spec: job}, Op{Wait: Second, Do: Signal, ID: job.ID, Name: MisnamedSignal})
 	}
 	wait := 80 * Second
 	for node := 1; node <= p.Nodes; node++ {

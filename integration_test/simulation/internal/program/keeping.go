@@ -24,8 +24,10 @@ func (g *generator) addFlood() {
 	if p.Servers > 0 {
 		faults = append(faults, StepDown, RestartServer)
 	}
-	op := Op{Do: FloodEvents, For: pick(g, 0, 50*Millisecond, 400*Millisecond), Name: string(pick(g, faults...))}
-	op.After = Duration(g.IntN(3000)) * Millisecond
+	op := Op{
+		Do: FloodEvents, For: pick(g, 0, 50*Millisecond, 400*Millisecond), Name: string(pick(g, faults...)),
+		After: Duration(g.IntN(3000)) * Millisecond,
+	}
 	p.Ops = append(p.Ops, op)
 }
 

@@ -50,8 +50,8 @@ func (g *generator) addRepeatedRows() {
 				Do: RepeatRow, Node: g.IntN(g.program.Nodes + 1), Wait: next.Wait * pick[Duration](g, 0, 1, 2) / 2,
 				Name: pick(g, MovedByRow, MovedBySend, MovedAndFired, Canceled),
 				For:  pick(g, 0, Second, 5*Second, 130*Second), // The last one outlasts the deduplication window.
+				ID:   fmt.Sprint("row", len(ops)),
 			}
-			op.ID = fmt.Sprint("row", len(ops))
 			next.Wait -= op.Wait
 			ops = append(ops, op)
 		}

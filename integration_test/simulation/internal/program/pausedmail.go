@@ -21,11 +21,11 @@ func (g *generator) addPausedMail() {
 	}
 	g.Rand = rand.New(rand.NewPCG(p.Seed, 31))
 	to := pick(g, "n1", "n1", Everyone)
-	ops := []Op{{Do: Pause, Spec: Spec{Kind: MsgPlain}, For: 40 * Second}}
+	ops := []Op{{Do: Pause, Kind: MsgPlain, For: 40 * Second}}
 	for i := range pausedMailSize {
-		ops = append(ops, Op{Do: Send, Spec: Spec{ID: fmt.Sprint("mp", i), Kind: MsgPlain, To: to}})
+		ops = append(ops, Op{Do: Send, ID: fmt.Sprint("mp", i), Kind: MsgPlain, To: to})
 	}
 	ops[1].Wait = Second
-	ops = append(ops, Op{Wait: Second, Do: Start, Spec: Spec{ID: "jp", Kind: JobPlain, To: "n1"}})
+	ops = append(ops, Op{Wait: Second, Do: Start, ID: "jp", Kind: JobPlain, To: "n1"})
 	p.Ops = slices.Insert(p.Ops, pick(g, 0, len(p.Ops)), ops...)
 }

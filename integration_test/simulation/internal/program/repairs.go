@@ -41,10 +41,10 @@ func (g *generator) chooseRetirement(position int) []Op {
 	returning := fault.For + g.program.Latency*Duration(g.IntN(40))
 	return []Op{
 		fault,
-		{Do: Send, Spec: Spec{ID: fmt.Sprint("mail", position), Kind: MsgPlain, To: member}},
+		{Do: Send, ID: fmt.Sprint("mail", position), Kind: MsgPlain, To: member},
 		{
 			Do:   Retire,
-			Spec: Spec{To: member},
+			To:   member,
 			Name: pick(g, "reroute", "dead-letter"),
 			For:  pick(g, 0, 2*Second, 2*Second, 7*Second, returning, returning, fault.For+2*Second),
 		},

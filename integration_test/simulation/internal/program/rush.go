@@ -19,7 +19,7 @@ func (g *generator) addRush() {
 		return
 	}
 	g.Rand = rand.New(rand.NewPCG(p.Seed, 77))
-	ops := []Op{{Do: Rush, Node: g.IntN(p.Nodes + 1), For: 3 * Second, Spec: Spec{ID: "rush", Key: pick(g, "", "r")}}}
+	ops := []Op{{Do: Rush, Node: g.IntN(p.Nodes + 1), For: 3 * Second, ID: "rush", Key: pick(g, "", "r")}}
 	if g.on[useDeadline] {
 		ops[0].Deadline = 2*Second + Duration(g.IntN(1000))*Millisecond // A send with less time stays out of groups.
 	}

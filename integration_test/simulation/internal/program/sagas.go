@@ -38,8 +38,8 @@ func (g *generator) chooseFailingUndo(id string) []Op {
 	return []Op{
 		{Do: Start, Spec: job},
 		{
-			Do:   SkipUndo,
-			Spec: Spec{ID: id, Kind: JobPlain},
+			Do: SkipUndo,
+			ID: id, Kind: JobPlain,
 			Name: "1",
 			Node: g.IntN(g.program.Nodes + 1),
 			For:  pick(g, 100*Millisecond, 700*Millisecond, 2*Second, 6*Second),

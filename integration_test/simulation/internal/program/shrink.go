@@ -21,7 +21,7 @@ func Shrink(p Program, hint string, fails func(*Program) bool) Program {
 		}
 	}
 	s.shrinkScripts()
-	for i := len(s.best.Ops) - 1; i >= 0; i-- { // Shorter scripts can make more operations unnecessary.
+	for i := range slices.Backward(s.best.Ops) { // Shorter scripts can make more operations unnecessary.
 		s.removeOps(func(j int, _ Op) bool { return i == j })
 	}
 	s.resetSettings()

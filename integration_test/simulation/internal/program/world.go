@@ -240,7 +240,7 @@ func (g *generator) chooseContenders(first Op) (ops []Op) {
 	}
 	wait := pick(g, 0, 100*Millisecond, Second) // The job may need time to reach its wait.
 	for _, node := range g.Perm(g.program.Nodes + 1) {
-		op := Op{Wait: wait, Do: pickEnabled(g, Get, verbs...), Node: node, Spec: Spec{ID: first.ID}}
+		op := Op{Wait: wait, Do: pickEnabled(g, Get, verbs...), Node: node, ID: first.ID}
 		switch op.Do {
 		case Signal:
 			op.Name = pick(g, "a", "b")
