@@ -54,5 +54,14 @@ func TestWarningsGoToTheDefaultLogger(t *testing.T) {
 		if !strings.Contains(log.String(), `level=ERROR msg="handler panicked"`) {
 			t.Errorf("the panic is not logged: %q", log.String())
 		}
+
+		for _, m := range []mishap{{}, {Fails: true}} {
+			if err := n.Send(t.Context(), cluster.Any(), m, cluster.Unique("same")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := strings.Count(log.String(), "dropped as a duplicate"); got != 1 {
+			t.Errorf("the dropped message is logged %d times, want once: %q", got, log.String())
+		}
 	})
 }
