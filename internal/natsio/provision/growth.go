@@ -87,7 +87,7 @@ func AllowGrowth(nc *nats.Conn, cluster wire.Cluster, log *slog.Logger) {
 
 func (s *growingStream) logger(nc *nats.Conn) *slog.Logger {
 	log, _ := natsio.StateOf[growingStreams](nc).clusters.Load(s.cluster)
-	return cmp.Or(log.(weak.Pointer[slog.Logger]).Value(), slog.Default())
+	return cmp.Or(log.(weak.Pointer[slog.Logger]).Value(), slog.Default()) //nolint:forbidigo // The configured logger is gone.
 }
 
 // watchGrowth takes a reading of a stream. It returns nil unless the connection may enlarge that stream.
