@@ -7,13 +7,14 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/catga/catga-go/internal/outcome"
 )
 
-// maxDepth is the deepest nesting that Marshal accepts. encoding/json encodes any depth but decodes only 10,000 levels,
-// and callers embed values in records of their own.
+// maxDepth is the deepest nesting that Marshal accepts. encoding/json handles only 10,000 levels, and callers
+// embed values in records of their own.
 const maxDepth = 9_990
 
 // Marshal is like json.Marshal, but returns an error instead of an encoding that differs from v: if a string is not
@@ -23,13 +24,14 @@ const maxDepth = 9_990
 // A struct may hold data in unexported fields beside its exported ones, such as a cache. Marshal cannot tell whether
 // that data matters, so it calls onSkip, unless that is nil, with the name of each such field.
 func Marshal(v any, onSkip func(field string)) ([]byte, error) {
-	data, err := json.Marshal(v) // This also rejects cycles, which checkValue relies on.
-	if err != nil {
-		return nil, err
-	}
-	if len(data) > 2*maxDepth && nestingDepth(data) > maxDepth {
+	data, err := json.Marshal(v)                                                          // This also rejects cycles, which checkValue relies on.
+	isRefusedAsDeep := err != nil && strings.HasSuffix(err.Error(), "exceeded max depth") // The error is not exported.
+	if isRefusedAsDeep || (len(data) > 2*maxDepth && nestingDepth(data) > maxDepth) {
 		return nil, outcome.Invalid(
 			fmt.Errorf("the value is nested more than %d levels deep, which cannot be decoded", maxDepth))
+	}
+	if err != nil {
+		return nil, err
 	}
 	if err := checkValue(reflect.ValueOf(v), onSkip); err != nil {
 		return nil, err
