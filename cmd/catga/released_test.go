@@ -25,7 +25,7 @@ import (
 // They ignore all text that is meant for people.
 
 // helpFlag matches a flag in the help text: its shorthand, name, type and, if that is a string, its default.
-var helpFlag = regexp.MustCompile(`(?m)^ +(?:(-\w), )?(--[\w-]+)(?: (\S+))?  .*?(?:\(default (".*")\))?$`)
+var helpFlag = regexp.MustCompile(`(?m)^ +(?:(-\w), )?(--[\w-]+)(?:\[=true\|false\]| (\S+))?  .*?(?:\(default (".*")\))?$`)
 
 func TestReleasedCommandsAndFlags(t *testing.T) {
 	t.Parallel()
