@@ -89,7 +89,7 @@ func FindSubject(ctx context.Context, nc *nats.Conn, stream, subject string) (*j
 }
 
 func (r reader) findSubject(ctx context.Context, filter string) (*jetstream.StreamInfo, bool, error) {
-	info, n, err := r.requestCount(ctx, filter)
+	info, n, err := r.requestSubjects(ctx, filter, pastLastSubject)
 	if n > 0 && !IsSingleServer(r.nc) { // A deposed leader still has the messages that were removed since.
 		info, n, err = CountSubjects(ctx, r.nc, r.stream, filter)
 	}
