@@ -2,18 +2,16 @@ package state
 
 import (
 	"context"
-	"time"
-
-	"github.com/nats-io/nats.go"
+	"strings"
 
 	"github.com/catga/catga-go/internal/inspect/statestores"
-	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/wire"
 )
 
-// editor implements statestores.Editor for the catga command.
+// editor implements statestores.Editor for the catga command and the dashboard.
 type editor struct{ *bucket }
 
-// newEditor lifts NoProvision, which the command sets only so that it creates no stream by mistake.
+// newEditor lifts NoProvision, which package stateedit sets only so that it creates no stream by mistake.
 func newEditor(b *bucket) editor {
 	b.noProvision = false
 	b.headroom.NoProvision = false
@@ -28,60 +26,47 @@ func (e editor) Snapshot(ctx context.Context, prefix string) ([]statestores.Entr
 
 	entries := make([]statestores.Entry, 0, len(latest))
 	for _, m := range latest {
-		if !m.IsAbsent() {
-			entries = append(entries, statestores.NewEntry(e.name, m))
-		}
+		entries = append(entries, statestores.NewEntry(e.name, m))
 	}
 	return entries, nil
 }
 
-func (e editor) Edit(ctx context.Context, keys []string, plan statestores.Plan) error {
-	subjects, set, err := e.checkTransaction(keys, nil)
-	if err != nil {
-		return err
+func (e editor) Range(ctx context.Context, prefix, cursor string, limit int) (page []statestores.Entry, next string, err error) {
+	found, err := e.readRange(ctx, Query{Prefix: prefix, After: wire.Unescape(cursor), Limit: min(limit, unlimited) + 1})
+	for i, m := range found {
+		if i == limit {
+			return page, strings.TrimPrefix(found[i-1].Subject, e.subject), nil
+		}
+		page = append(page, statestores.NewEntry(e.name, m))
 	}
-
-	return e.transact(ctx, subjects, set.needsFor(len(keys)), func(old []read.Message) ([]*nats.Msg, error) {
-		return e.planChanges(ctx, old, plan)
-	})
+	return page, "", err
 }
 
-// planChanges calls plan, and returns for each key the message that replaces the old one, or nil.
-func (e editor) planChanges(ctx context.Context, old []read.Message, plan statestores.Plan) ([]*nats.Msg, error) {
-	info, err := e.readRecentInfo(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	entries := make([]statestores.Entry, len(old))
-	for i, m := range old {
-		if !m.IsAbsent() {
-			entries[i] = statestores.NewEntry(e.name, m)
+func (e editor) Edit(ctx context.Context, keys []string, plan statestores.Plan) error {
+	return e.transact(ctx, func(a *attempt) error {
+		old, err := a.load(keys...)
+		if err != nil {
+			return err
 		}
-	}
-	now := info.latestServerTime()
-	changes, err := plan(entries, now)
-	if err != nil {
-		return nil, err
-	}
-
-	writes := make([]*nats.Msg, len(old))
-	for i, change := range changes {
-		if change == nil {
-			continue
+		info, err := e.readRecentInfo(a.ctx)
+		if err != nil {
+			return err
 		}
 
-		var ttl time.Duration
-		if !change.Expires.IsZero() {
-			ttl = max(change.Expires.Sub(now), time.Nanosecond) // A TTL of 0 would make the value permanent.
-		}
-		writes[i] = e.newEntry(old[i], change.Value, lastWriter(old[i].Header), ttl)
-
-		if ttl > 0 { // The TTL was not known when the transaction began.
-			if _, err := e.prepareFor(ctx, needs{ttl: ttl}, writes[i]); err != nil {
-				return nil, err
+		entries := make([]statestores.Entry, len(old))
+		for i, m := range old {
+			if !m.IsAbsent() {
+				entries[i] = statestores.NewEntry(e.name, m)
 			}
 		}
-	}
-	return writes, nil
+
+		changes, err := plan(entries, info.latestServerTime())
+		for i, change := range changes {
+			if change != nil {
+				until := lifetime{kind: lifetimeUntil, deadline: change.Expires}
+				a.keys[old[i].Subject].write = &pendingWrite{data: change.Value, lifetime: until}
+			}
+		}
+		return err
+	})
 }

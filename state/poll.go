@@ -49,12 +49,11 @@ func (w *watcher) poll(ctx context.Context) error {
 		return errRescan
 	}
 
-	if state.LastSeq < w.revision {
-		isLeaderLagging := info.Config.Replicas > 1 && !state.LastTime.After(w.last.Time)
-		if isLeaderLagging { // The replica that has served the last page is ahead of it.
-			return nil
-		}
+	if w.isAheadOf(info) {
 		return errRescan
+	}
+	if state.LastSeq < w.revision {
+		return nil
 	}
 
 	w.chores.expired = w.fireTimers(info.TimeStamp)

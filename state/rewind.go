@@ -79,3 +79,10 @@ func (s *scanner) confirmHistory(ctx context.Context) error {
 	}
 	return nil
 }
+
+// isAheadOf reports whether the stream has lost messages that the scanner has read. A leader can also just lag behind the replica
+// that has served the last page.
+func (s *scanner) isAheadOf(info *bucketInfo) bool {
+	isLeaderLagging := info.Config.Replicas > 1 && !info.State.LastTime.After(s.last.Time)
+	return info.State.LastSeq < s.revision && !isLeaderLagging
+}

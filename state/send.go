@@ -32,8 +32,8 @@ const operationSend = "SEND"
 // The messages are stored in the same transaction as the change, so the guarantee also holds after [cluster.ErrUnknown] and
 // after a crash. A call that writes nothing, or that [By] has already applied, sends nothing.
 //
-// Any stored write counts as a change: Update writes even an equal value, and [TTL] renews one. A function that finds the
-// receipt of an earlier attempt must therefore return an error, and not nil.
+// Any stored write counts as a change: Update writes even an equal value, so a function that finds the receipt of an earlier
+// attempt must return an error, and not nil. [Tx.Send] needs no write.
 //
 // One of the nodes that have opened the store relays the messages, and the call waits for that, normally a few milliseconds.
 // Afterwards, every node can look up, signal and cancel them, and the process can close its node. If relaying takes longer than
@@ -49,26 +49,28 @@ const operationSend = "SEND"
 //   - [cluster.ErrTooLarge]: there are more than 400 messages, or they and the changed values exceed the max_payload of NATS.
 //     A packed message takes about 4/3 of its body, plus about 600 bytes.
 //   - [cluster.ErrFull]: the store has no space for the messages.
-//   - [cluster.ErrDiffers]: the store cannot have transactions (see UpdateMany), could discard the messages because it has
+//   - [cluster.ErrDiffers]: the store cannot have transactions (see [Store.Transact]), could discard the messages because it has
 //     a MaxAge, or does not allow deleting them.
 //   - [cluster.ErrDenied]: the NATS user may not delete the messages of the store, which [cluster.Permissions] allows.
-func Send(messages ...cluster.Packed) Option {
-	rows := make([]cluster.Packed, len(messages))
+func Send(messages ...cluster.Packed) Option { return Option{messages: new(cloneMessages(messages))} }
+
+func cloneMessages(messages []cluster.Packed) []cluster.Packed {
+	clones := make([]cluster.Packed, len(messages))
 	for i, m := range messages {
-		rows[i] = cluster.Packed{Subject: m.Subject, Data: bytes.Clone(m.Data)}
+		clones[i] = cluster.Packed{Subject: m.Subject, Data: bytes.Clone(m.Data)}
 	}
-	return Option{messages: &rows}
+	return clones
 }
 
-// checkMessages refuses the messages that no relay could send.
-func (b *bucket) checkMessages(messages []cluster.Packed) error {
-	if len(messages) > maxMessages {
-		return fmt.Errorf("%w: the call sends %d messages, and the limit is %d", cluster.ErrTooLarge, len(messages), maxMessages)
+// checkMessages refuses the messages that no relay could send. They follow a number of earlier ones in the same call.
+func (b *bucket) checkMessages(messages []cluster.Packed, earlier int) error {
+	if n := earlier + len(messages); n > maxMessages {
+		return fmt.Errorf("%w: the call sends %d messages, and the limit is %d", cluster.ErrTooLarge, n, maxMessages)
 	}
 
 	for i, m := range messages {
 		if !strings.HasPrefix(m.Subject, b.cluster.Absolute("")) || !json.Valid(m.Data) {
-			return outcome.Invalid(fmt.Errorf("message %d of state.Send is not a result of Pack on a node of this cluster", i))
+			return outcome.Invalid(fmt.Errorf("message %d of state.Send is not a result of Pack on a node of this cluster", earlier+i))
 		}
 	}
 	return nil

@@ -51,25 +51,6 @@ again. "catga state get -o json" prints the revision for --if-revision. Put -- b
 	return c
 }
 
-func newStateRm(t *target) *cobra.Command {
-	var edit keyEdit
-	c := &cobra.Command{
-		Use: "rm STORE KEY", Short: "Delete the value of a key", Args: storeAndKeyArgs(2),
-		Long: `Deletes the value of a key, as Store.Delete does. Watchers see the deletion, and a message that state.By has applied
-is not applied again. A key without a value exits with 2. "catga state get -o json" prints the revision for --if-revision.`,
-		Example:           "  catga state rm accounts ann\n  catga state rm accounts ann --if-revision 17 --yes",
-		ValidArgsFunction: t.completeArgs(false, storeCompletions),
-		RunE: func(c *cobra.Command, args []string) error {
-			if err := edit.run(t, c, args[0], args[1]); err != nil {
-				return err
-			}
-			return t.printSuccess(c, "Deleted.")
-		},
-	}
-	edit.addFlags(c)
-	return c
-}
-
 // keyEdit is the change that "state set" or "state rm" makes.
 type keyEdit struct {
 	value       []byte // nil to delete the key

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -23,8 +24,6 @@ const (
 	// importBatchBytes keeps a transaction well below the default max_payload, given importKeyOverhead bytes of headers per key.
 	importBatchBytes, importKeyOverhead = 512 << 10, 400
 	parallelBatches, parallelKeys       = 4, 32
-	// expirySlack is by how much a write can move a deadline: its latency, which the timeout of a store limits.
-	expirySlack = 10 * time.Second
 )
 
 func newStateImport(t *target) *cobra.Command {
@@ -120,7 +119,9 @@ func (t *target) importRecords(c *cobra.Command, im *importer, records []record)
 
 	stop := showProgress(newProgressLine(c, t.json), func() string { return "Importing: " + describe() })
 	batches := splitIntoBatches(records)
-	err := flight.ForEach(parallelBatches, len(batches), func(i int) error { return im.importBatch(c.Context(), batches[i]) })
+	err := flight.ForEach(parallelBatches, len(batches), func(i int) error {
+		return editInParts(batches[i], func(part []record) error { return im.importBatch(c.Context(), part) })
+	})
 	stop()
 
 	if err != nil && c.Context().Err() != nil {
@@ -199,27 +200,36 @@ func (im *importer) addCounts(c importCounts) {
 	im.counts.keptKey = cmp.Or(im.counts.keptKey, c.keptKey)
 }
 
-// importBatch writes the keys one by one if the store refuses a transaction, or one of this size.
-func (im *importer) importBatch(ctx context.Context, batch []record) error {
-	keys := make([]string, len(batch))
-	for i, r := range batch {
+// editInParts calls edit for a batch, and then for each of its records if the store refuses a transaction, or one of this size.
+func editInParts(batch []record, edit func([]record) error) error {
+	err := edit(batch)
+	refusals := []error{cluster.ErrTooLarge, cluster.ErrDiffers, cluster.ErrDenied, cluster.ErrFull}
+	if len(batch) == 1 || !slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) }) {
+		return err
+	}
+	return flight.ForEach(parallelKeys, len(batch), func(i int) error { return edit(batch[i : i+1]) })
+}
+
+func listKeys(records []record) []string {
+	keys := make([]string, len(records))
+	for i, r := range records {
 		keys[i] = r.key
 	}
+	return keys
+}
 
+// importBatch writes records in one transaction.
+func (im *importer) importBatch(ctx context.Context, batch []record) error {
 	var counts importCounts
-	err := im.store.Edit(ctx, keys, func(old []statestores.Entry, now time.Time) (changes []*statestores.Change, _ error) {
+	err := im.store.Edit(ctx, listKeys(batch), func(old []statestores.Entry, now time.Time) (changes []*statestores.Change, _ error) {
 		changes, counts = planImport(batch, old, now, im.overwrite)
 		return changes, nil
 	})
 
-	switch {
-	case err == nil:
+	if err == nil {
 		im.addCounts(counts)
-		return nil
-	case len(batch) == 1:
-		return fmt.Errorf("line %d: %w", batch[0].line, err)
-	case errors.Is(err, cluster.ErrTooLarge), errors.Is(err, cluster.ErrDiffers), errors.Is(err, cluster.ErrDenied):
-		return flight.ForEach(parallelKeys, len(batch), func(i int) error { return im.importBatch(ctx, batch[i:i+1]) })
+	} else if len(batch) == 1 {
+		err = fmt.Errorf("line %d: %w", batch[0].line, err)
 	}
 	return err
 }
@@ -231,7 +241,7 @@ func planImport(batch []record, old []statestores.Entry, now time.Time, overwrit
 	for i, r := range batch {
 		exists := old[i].Revision != 0
 		isExpired := !r.expires.IsZero() && !r.expires.After(now)
-		isSame := isSameValue(old[i].Value, r.value) && old[i].Expires.Sub(r.expires).Abs() <= expirySlack
+		isSame := isSameValue(old[i].Value, r.value) && old[i].Expires.Equal(r.expires)
 
 		switch {
 		case isExpired:

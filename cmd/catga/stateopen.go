@@ -8,11 +8,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/core"
 	"github.com/catga/catga-go/internal/inspect/statestores"
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/stateedit"
 	"github.com/catga/catga-go/internal/wire"
-	"github.com/catga/catga-go/state"
 )
 
 // openedStore is a state store that a command has opened.
@@ -36,12 +35,9 @@ func (t *target) withStore(ctx context.Context, name string, create bool, do fun
 	err := t.withObserver(ctx, func(n *cluster.Node) error {
 		s := openedStore{name: name, node: n}
 		var err error
-		s.Editor, err = openStore(ctx, n, name)
+		s.Editor, err = stateedit.Open(ctx, n, name, false)
 		if errors.Is(err, statestores.ErrNoStore) && create {
-			if err := createStore(ctx, n, name); err != nil {
-				return err
-			}
-			s.Editor, err = openStore(ctx, n, name)
+			s.Editor, err = stateedit.Open(ctx, n, name, true)
 		}
 		if err != nil {
 			return err
@@ -53,28 +49,6 @@ func (t *target) withStore(ctx context.Context, name string, create bool, do fun
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, natsio.ErrNoAnswer) {
 		return &exitError{exitOffline, fmt.Errorf("%w (NATS has not responded in time: run catga doctor)", err)}
 	}
-	return err
-}
-
-func openStore(ctx context.Context, n *cluster.Node, name string) (statestores.Editor, error) {
-	editors := map[string]statestores.Editor{}
-	core.Of(n).Editors = editors
-	_, err := state.Open[struct{}](ctx, n, name)
-	if errors.Is(err, cluster.ErrMissing) {
-		return nil, fmt.Errorf("open state store %s: %w", name, statestores.ErrNoStore)
-	}
-	return editors[name], err
-}
-
-// createStore needs a node of its own, because the observer may create no stream.
-func createStore(ctx context.Context, observer *cluster.Node, name string) error {
-	n, err := cluster.New(observer.Conn(), cluster.Config{Cluster: observer.Cluster()})
-	if err != nil {
-		return err
-	}
-	defer func() { _ = n.Close() }()
-
-	_, err = openStore(ctx, n, name)
 	return err
 }
 

@@ -40,12 +40,11 @@ function storePage(doc, name) {
 
 function keySearch(name) {
   const q = pick(params(), "prefix", "cursor"), s = search("stores/" + encodeURIComponent(name), "entries", q);
-  const latest = new Map(s.items.map(e => [e.key, e])); // A key that changes during the search is found again.
 
   return [searchForm("stores", ["store"], field(q, "prefix", "Key prefix")),
-    latest.size > 0 && html`<table class="list entries"><thead><tr><th class="name">Key</th><th class="lesser">Value</th>
+    s.items.length > 0 && html`<table class="list entries"><thead><tr><th class="name">Key</th><th class="lesser">Value</th>
       <th class="n lesser">Changed</th><th class="n">Expires</th></tr></thead>
-      <tbody>${[...latest.values()].flatMap(e => entryRows(name, e))}</tbody></table>`,
+      <tbody>${s.items.flatMap(e => entryRows(name, e))}</tbody></table>`,
     searchStatus(s, q.has("prefix") ? "No key with this prefix was found." : "This store has no values."),
     pager("stores", s)];
 }

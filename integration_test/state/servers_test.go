@@ -66,6 +66,7 @@ func TestNoReaderSeesHalfATransaction(t *testing.T) {
 		for _, s := range []*state.Store[int]{s, reader} {
 			check(s.All(ctx))
 			check(s.WithPrefix(ctx, "a."))
+			check(toNumbers(s.Range(ctx, state.Query{Prefix: "a.", Limit: 2 * keys})))
 			check(s.UpdateMany(ctx, []string{"x", "y"}, func(numbers) error { return nil }))
 		}
 	}

@@ -30,9 +30,9 @@ type Parts struct {
 	Tasks, FinalTasks TaskList
 	Services          Services
 
-	// Editors is nil unless the node belongs to the catga command, which sets it. state.Open then adds each store by name.
-	// Such a store may change the settings of its stream despite Config.NoProvision, and relays no messages.
-	Editors map[string]statestores.Editor
+	// Editor is nil unless package stateedit has created the node. state.Open then stores the editor of the store there. Such a
+	// store may change the settings of its stream despite Config.NoProvision, and relays no messages.
+	Editor *statestores.Editor
 
 	// PendingOwnership describes a change of readiness or tasks that the node has not published or applied yet, or returns
 	// "". RunningTasks returns the keys whose tasks are running, or false without such a spread. Both serve clustertest.

@@ -5,12 +5,15 @@ import (
 	"time"
 )
 
-// Editor gives the catga command the read and write paths of package state, for values of any type and with their
-// revisions and deadlines.
+// Editor gives the catga command and the dashboard the read and write paths of package state, for values of any type and
+// with their revisions and deadlines.
 type Editor interface {
 	// Snapshot returns the values that the keys with a prefix had at one moment during the call, in no particular order.
 	Snapshot(ctx context.Context, prefix string) ([]Entry, error)
-	// Edit changes distinct, sorted keys in one transaction, with the limits and errors of state.Store.UpdateMany. Each key
+	// Range is state.Store.Range in ascending order. A cursor is the last key of a page as wire.Escape spells it, which is
+	// safe in a URL and in a shell. next is empty on the last page.
+	Range(ctx context.Context, prefix, cursor string, limit int) (page []Entry, next string, err error)
+	// Edit changes distinct keys in one transaction, with the limits and errors of state.Store.Transact. Each key
 	// keeps its record of state.By.
 	Edit(ctx context.Context, keys []string, plan Plan) error
 }
@@ -23,7 +26,6 @@ type Plan func(old []Entry, now time.Time) ([]*Change, error)
 type Change struct {
 	// Value is nil to delete the key, which must have a value.
 	Value []byte
-	// Expires is zero for a permanent value. A stored lifetime counts from the moment at which the server receives the value,
-	// so the stored deadline differs from it by up to the latency of a request.
+	// Expires is zero for a permanent value.
 	Expires time.Time
 }
