@@ -20,10 +20,6 @@ const (
 // receiptTTL must outlast every redelivery of a transfer, including the replay of a dead letter.
 const receiptTTL = 31 * 24 * time.Hour
 
-// errBooked aborts the transaction of a redelivered transfer. Returning nil instead would renew the receipt, which is a change,
-// and would therefore send another notice.
-var errBooked = errors.New("the transfer is already booked")
-
 // transfer moves money between two accounts. Its key is From.
 type transfer struct {
 	From, To string
@@ -42,8 +38,6 @@ type account struct {
 	Cents  int
 	Booked int // number of debits and credits applied to the account
 }
-
-func (a account) book(cents int) account { return account{a.Cents + cents, a.Booked + 1} }
 
 // bank holds the message handlers.
 type bank struct {
@@ -84,20 +78,26 @@ func (b *bank) transfer(ctx context.Context, m *cluster.Msg[transfer]) error {
 		return err
 	}
 
-	_, err = b.accounts.UpdateMany(ctx, []string{from, to, receipt}, func(values map[string]account) error {
-		if _, isBooked := values[receipt]; isBooked {
-			return errBooked
+	return b.accounts.Transact(ctx, func(tx *state.Tx[account]) error {
+		if _, err := tx.Get(receipt); !errors.Is(err, state.ErrNotFound) {
+			return err // It is nil if the transfer is already booked.
 		}
 
-		values[from] = values[from].book(-m.Body.Cents)
-		values[to] = values[to].book(m.Body.Cents)
-		values[receipt] = account{Cents: m.Body.Cents}
-		return nil
-	}, state.TTL(receiptTTL, receipt), state.Send(packed...))
-	if errors.Is(err, errBooked) {
-		return nil
+		tx.Set(receipt, account{Cents: m.Body.Cents}, state.TTL(receiptTTL))
+		tx.Send(packed...)
+		return errors.Join(book(tx, from, -m.Body.Cents), book(tx, to, m.Body.Cents))
+	})
+}
+
+// book adds an amount to an account, which may be new.
+func book(tx *state.Tx[account], key string, cents int) error {
+	a, err := tx.Get(key)
+	if err != nil && !errors.Is(err, state.ErrNotFound) {
+		return err
 	}
-	return err
+
+	tx.Set(key, account{Cents: a.Cents + cents, Booked: a.Booked + 1})
+	return nil
 }
 
 // notify stands for an email. It counts each notice once, even if it is redelivered.
