@@ -36,6 +36,22 @@ var stateOperations = []operation{
 		got, err := c.store.WithPrefix(c.begin(), prefix)
 		return expect(err, len(got), 1)
 	}},
+	{"state.Store.Range", func(c *cell) error {
+		prefix := c.id + "."
+		c.id = prefix + "key"
+		c.must(c.increment(c.ctx))
+		got, err := c.store.Range(c.begin(), state.Query{Prefix: prefix, Limit: 2})
+		return expect(err, len(got), 1)
+	}},
+	{"state.Store.Transact", func(c *cell) error {
+		c.hasEffect = c.isIncrementedOnce
+		return addOutcome(c.store.Transact(c.begin(), func(tx *state.Tx[int]) error {
+			_, _ = tx.Get(c.id + ".other") // Any error but ErrNotFound fails the run.
+			n, _ := tx.Get(c.id)
+			tx.Set(c.id, n+1)
+			return nil
+		}))
+	}},
 	{"state.Store.Watch", func(c *cell) error {
 		c.must(c.increment(c.ctx))
 		ctx := c.begin()

@@ -89,6 +89,27 @@ func (c client) perform(ctx context.Context, r request) (seen values, err error)
 	case "WithPrefix":
 		found, err := c.store.WithPrefix(ctx, r.prefix())
 		return r.toValues(found), err
+	case "Range":
+		page, err := c.store.Range(ctx, state.Query{Prefix: r.prefix(), Limit: keyCount, Reverse: r.ID%2 == 0})
+		found := map[string]int{}
+		for _, e := range page {
+			found[e.Key] = e.Value
+		}
+		return r.toValues(found), err
+	case "Transact":
+		err = c.store.Transact(ctx, func(tx *state.Tx[int]) error {
+			for _, key := range r.Reads {
+				seen[key], _ = tx.Get(r.nameKey(key)) // Any error but ErrNotFound fails the run.
+			}
+			for key, value := range r.Writes {
+				if value == 0 {
+					tx.Delete(r.nameKey(key))
+				} else {
+					tx.Set(r.nameKey(key), value)
+				}
+			}
+			return nil
+		})
 	case "Update":
 		key := r.Reads[0]
 		_, err = c.store.Update(ctx, r.nameKey(key), func(value *int) error {

@@ -1,5 +1,5 @@
-// Package histories checks with Porcupine that package state is strictly serializable. Real processes call UpdateMany, Get,
-// Update, Delete and WithPrefix while servers and clients are killed, paused and cut off:
+// Package histories checks with Porcupine that package state is strictly serializable. Real processes call Transact,
+// UpdateMany, Get, Update, Delete, WithPrefix and Range while servers and clients are killed, paused and cut off:
 //
 //	GOWORK=off go -C integration_test/histories test                     # each fault once
 //	GOWORK=off go -C integration_test/histories test -seed 7 -passes 10  # a longer search
