@@ -2,6 +2,7 @@ package coordination
 
 import (
 	"context"
+	"fmt"
 	"strconv"
 	"strings"
 	"time"
@@ -97,6 +98,39 @@ func planAddition(key string, found *clientv3.GetResponse, amount int) (clientv3
 		count, _ = strconv.Atoi(string(kv.Value)) // Only this function writes it.
 	}
 	return clientv3.Compare(clientv3.ModRevision(key), "=", revision), clientv3.OpPut(key, strconv.Itoa(count+amount))
+}
+
+// incrementIfExists uses etcd's STM, which reads each key when the function asks for it, like Transact.
+func (c etcdClient) incrementIfExists(ctx context.Context, key, shared string) error {
+	_, err := concurrency.NewSTM(c.Client.Client, func(stm concurrency.STM) error {
+		if stm.Get(counterPrefix+shared) == "" {
+			return fmt.Errorf("the key %s is missing", shared)
+		}
+		count, _ := strconv.Atoi(stm.Get(counterPrefix + key)) // A missing key is empty.
+		stm.Put(counterPrefix+key, strconv.Itoa(count+1))
+		return nil
+	}, concurrency.WithAbortContext(ctx))
+	return err
+}
+
+func (c etcdClient) putOrders(ctx context.Context, keys []string, value string) error {
+	var writes []clientv3.Op
+	for _, key := range keys {
+		writes = append(writes, clientv3.OpPut(key, value))
+	}
+	_, err := c.Txn(ctx).Then(writes...).Commit()
+	return err
+}
+
+// readOrders names the last key of the page as the end of the range. Otherwise etcd counts all further keys for each page, which
+// a program that does not know its keys cannot avoid.
+func (c etcdClient) readOrders(ctx context.Context, after string, limit int) (int, error) {
+	n, _ := strconv.Atoi(strings.TrimPrefix(after, orderPrefix)) // It is a result of nameOrder.
+	found, err := c.Get(ctx, after+"\x00", clientv3.WithRange(nameOrder(n+limit+1)), clientv3.WithLimit(int64(limit)))
+	if err != nil {
+		return 0, err
+	}
+	return len(found.Kvs), nil
 }
 
 func (c etcdClient) read(ctx context.Context, key string) error {

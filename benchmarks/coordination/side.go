@@ -32,7 +32,13 @@ type client interface {
 	transfer(ctx context.Context, from, to string) error
 	// transferContended is transfer in the way that the system recommends for keys that many callers change.
 	transferContended(ctx context.Context, from, to string) error
+	// incrementIfExists is increment in a transaction that also reads a key which all callers share.
+	incrementIfExists(ctx context.Context, key, shared string) error
 	read(ctx context.Context, key string) error
+	// putOrders stores the same value under each key, in one transaction.
+	putOrders(ctx context.Context, keys []string, value string) error
+	// readOrders returns the number of values in the page after a key.
+	readOrders(ctx context.Context, after string, limit int) (int, error)
 	// watch reports the keys that change, until ctx ends.
 	watch(ctx context.Context, changed func(key string))
 	close()
@@ -47,8 +53,9 @@ type side struct {
 	restart func() error
 	stop    func()
 
-	clients []client
-	dialed  int
+	clients   []client
+	dialed    int
+	hasOrders bool
 }
 
 func dial(ctx context.Context, name, url, id string, lease time.Duration) (client, error) {
@@ -114,8 +121,9 @@ func startNATS(n int) (*side, error) {
 }
 
 type catgaClient struct {
-	node  *cluster.Node
-	store *state.Store[int]
+	node   *cluster.Node
+	store  *state.Store[int]
+	orders *state.Store[string]
 }
 
 func dialCatga(ctx context.Context, url, id string, lease time.Duration) (client, error) {
@@ -130,6 +138,9 @@ func dialCatga(ctx context.Context, url, id string, lease time.Duration) (client
 	}
 	if err = c.node.Join(ctx); err == nil {
 		c.store, err = state.Open[int](ctx, c.node, "counters")
+	}
+	if err == nil {
+		c.orders, err = state.Open[string](ctx, c.node, "orders")
 	}
 	if err != nil {
 		c.close()
@@ -168,6 +179,31 @@ func (c catgaClient) transfer(ctx context.Context, from, to string) error {
 
 func (c catgaClient) transferContended(ctx context.Context, from, to string) error {
 	return c.transfer(ctx, from, to)
+}
+
+func (c catgaClient) incrementIfExists(ctx context.Context, key, shared string) error {
+	return c.store.Transact(ctx, func(tx *state.Tx[int]) error {
+		if _, err := tx.Get(shared); err != nil {
+			return err
+		}
+		n, _ := tx.Get(key) // Any error but ErrNotFound fails the run.
+		tx.Set(key, n+1)
+		return nil
+	})
+}
+
+func (c catgaClient) putOrders(ctx context.Context, keys []string, value string) error {
+	return c.orders.Transact(ctx, func(tx *state.Tx[string]) error {
+		for _, key := range keys {
+			tx.Set(key, value)
+		}
+		return nil
+	})
+}
+
+func (c catgaClient) readOrders(ctx context.Context, after string, limit int) (int, error) {
+	page, err := c.orders.Range(ctx, state.Query{Prefix: orderPrefix, After: after, Limit: limit})
+	return len(page), err
 }
 
 func (c catgaClient) read(ctx context.Context, key string) error {

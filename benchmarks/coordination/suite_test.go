@@ -20,7 +20,8 @@ func TestBothSidesHaveAFigure(t *testing.T) {
 	s := &Suite{sample: 100 * time.Millisecond, servers: func() int { return 1 }}
 	out := bench.NewPrinter(&bytes.Buffer{}, true)
 	cases := []string{
-		"read_1", "swap_1", "transaction_1", "watch_1", "lock_1", "handover_2", caseContended, "fair_far_share", "fair_most_waited", "restart",
+		"read_1", "swap_1", "transaction_1", "shared_read_1", "watch_1", "lock_1", "handover_2", "page_1",
+		caseContended, "fair_far_share", "fair_most_waited", "restart",
 	}
 	if err := s.Run(t.Context(), out, bench.Options{Rounds: 1, Cases: cases}); err != nil {
 		t.Fatal(err)

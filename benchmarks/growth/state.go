@@ -1,6 +1,7 @@
 package growth
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -17,6 +18,14 @@ var stateOperations = []operation{
 	{
 		name: "state_all", size: 100_000, unit: "keys", run: measureAll,
 		note: "All, 3 times, after one key was overwritten",
+	},
+	{
+		name: "state_range", size: 100_000, unit: "keys", run: measureRange,
+		note: "Range reads all keys in pages of 50, and a key changes before every tenth page",
+	},
+	{
+		name: "state_transact", size: 20_000, unit: "keys", run: measureTransact,
+		note: "each transaction reads a shared key, and rewrites one with KeepTTL",
 	},
 	{
 		name: "state_watch", size: 100_000, unit: "keys", run: measureWatch,
@@ -132,6 +141,56 @@ func measureAll(ctx context.Context, t *trial) error {
 	return t.measure(func() error {
 		return repeat(3, func() error { return expectItems(ctx, store, t.size) })
 	})
+}
+
+func measureRange(ctx context.Context, t *trial) error {
+	store, err := openStore(ctx, t, t.size)
+	if err != nil {
+		return err
+	}
+
+	return t.measure(func() error {
+		q := state.Query{Limit: 50}
+		for pages, keys := 0, 0; ; pages++ {
+			if pages%10 == 9 {
+				if err := putItems(ctx, store, 1, 0); err != nil {
+					return err
+				}
+			}
+
+			page, err := store.Range(ctx, q)
+			if err != nil {
+				return err
+			}
+			keys += len(page)
+			if len(page) < q.Limit {
+				return expect("keys", keys, t.size)
+			}
+			q.After = page[len(page)-1].Key
+		}
+	})
+}
+
+func measureTransact(ctx context.Context, t *trial) error {
+	store, err := openStore(ctx, t, t.size+1)
+	if err != nil {
+		return err
+	}
+
+	err = t.measure(func() error {
+		return forEach(ctx, t.size, func(ctx context.Context, i int) error {
+			return store.Transact(ctx, func(tx *state.Tx[item]) error {
+				_, sharedErr := tx.Get(itemName(t.size))
+				it, err := tx.Get(itemName(i))
+				tx.Set(itemName(i), it, state.KeepTTL())
+				return cmp.Or(sharedErr, err)
+			})
+		})
+	})
+	if err != nil {
+		return err
+	}
+	return expectItems(ctx, store, t.size+1)
 }
 
 func measureWatch(ctx context.Context, t *trial) error {
