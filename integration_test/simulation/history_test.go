@@ -93,6 +93,7 @@ type call struct {
 	seen       []string // the entries of a log, or the jobs that List has returned
 	replies    []reply
 	values     bankValues
+	runs       []bankValues // the accounts that each run of a transaction has seen
 }
 
 func (c *call) isOK() bool { return c.result == accepted }

@@ -11,17 +11,17 @@ import (
 var transactionRules = []rule{
 	{
 		"transaction-lost", stateSource,
-		"UpdateMany stores all its changes once, or none: all if it returns nil, and none after an error other than ErrUnknown.",
+		"A transaction stores all its changes once, or none: all if it returns nil, and none after an error other than ErrUnknown.",
 		(*checker).checkTransactions,
 	},
 	{
 		"transaction-skewed", stateSource,
-		"UpdateMany is strictly serializable, and a key that it only reads is a condition.",
+		"Transactions are strictly serializable, and a key that one only reads is a condition. A page is as current as they are.",
 		(*checker).checkSerialOrder,
 	},
 	{
 		"torn-read", stateSource,
-		"No reader sees half a transaction.",
+		"No reader sees half a transaction, nor does any run of a transaction's function.",
 		(*checker).checkTornReads,
 	},
 	{
@@ -92,6 +92,14 @@ func (k *checker) checkSerialOrder() {
 }
 
 func (k *checker) checkTornReads() {
+	for _, c := range k.findCalls(is(program.Transact)) {
+		for _, seen := range c.runs {
+			if torn := k.findTorn(seen); k.finds(torn != nil) {
+				k.failAs("-in-run", "a run of %s sees a part of %s: %v", c.ID, torn.ID, seen)
+			}
+		}
+	}
+
 	for _, c := range k.findAccepted(is(program.Transact, program.Scan)) {
 		if torn := k.findTorn(c.values); k.finds(torn != nil) {
 			k.fail("%s sees a part of %s at %v: %v", c.ID, torn.ID, c.end, c.values)

@@ -10,7 +10,6 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
 	"github.com/catga/catga-go/jobs"
-	"github.com/catga/catga-go/state"
 )
 
 // A transaction of the bank can start a job and send a keyed statement with state.Send. Both are named after it.
@@ -39,7 +38,7 @@ type statement struct{ Transaction string }
 
 func (statement) Kind() string { return "statement.plain" }
 
-func isSending(c *call) bool { return c.Do == program.Transact && c.Value == program.WithSend }
+func isSending(c *call) bool { return c.Do == program.Transact && c.Value&program.WithSend != 0 }
 
 func (w *world) registerStatements(p *process) {
 	cluster.Handle(p.node, func(_ context.Context, m *cluster.Msg[statement]) error {
@@ -52,7 +51,7 @@ func (w *world) registerStatements(p *process) {
 }
 
 // packSends returns the options of a transaction.
-func packSends(ctx context.Context, n *cluster.Node, c *call) ([]state.Option, error) {
+func packSends(ctx context.Context, n *cluster.Node, c *call) ([]cluster.Packed, error) {
 	if !isSending(c) {
 		return nil, nil
 	}
@@ -62,7 +61,7 @@ func packSends(ctx context.Context, n *cluster.Node, c *call) ([]state.Option, e
 		return nil, err
 	}
 	messages, err := n.Pack(ctx, cluster.Key(statementKey), statement{c.ID}, cluster.ID(c.ID))
-	return []state.Option{state.Send(job), state.Send(messages...)}, err
+	return append([]cluster.Packed{job}, messages...), err
 }
 
 // sentLookup is the result of jobs.Get right after the call that has sent the job.

@@ -3,7 +3,9 @@ package simulation
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
@@ -57,25 +59,34 @@ func invokeBank(ctx context.Context, p *process, c *call) error {
 		return err
 	}
 
-	opts, err := packSends(ctx, p.node, c)
+	messages, err := packSends(ctx, p.node, c)
 	if err != nil {
 		return err
 	}
 
-	switch c.Do {
-	case program.Transact:
-		if c.Name == "" { // Like the loser of a create-if-absent, it must not make the accounts expire.
-			opts = append(opts, state.TTL(time.Second, nameAccounts(program.Accounts)...))
-		}
+	isSecondForm := c.Value&program.SecondForm != 0
+	switch {
+	case c.Do == program.Transact && isSecondForm:
+		err = bank.Transact(ctx, func(tx *state.Tx[[]string]) error { return appendToAccounts(tx, c, messages) })
+	case c.Do == program.Transact:
 		c.values, err = bank.UpdateMany(ctx, nameAccounts(program.Accounts), func(accounts bankValues) error {
 			for _, key := range nameAccounts(c.Name) {
 				accounts[key] = append(accounts[key], c.ID)
 			}
 			return nil
-		}, opts...)
-	case program.Scan:
+		}, state.Send(messages...))
+	case c.Do == program.Scan && isSecondForm:
+		c.values, err = readBankPage(ctx, bank, state.Query{Prefix: c.Name, Limit: 10, Reverse: p.index%2 != 0})
+	case c.Do == program.Scan:
 		c.values, err = bank.WithPrefix(ctx, c.Name)
-	case program.Renew:
+	case c.Do == program.GetSession && isSecondForm:
+		err = bank.Transact(ctx, func(tx *state.Tx[[]string]) error {
+			session, err := tx.Get(c.Name)
+			c.values = bankValues{c.Name: session}
+			tx.Set(c.Name, session, state.KeepTTL())
+			return err
+		})
+	case c.Do == program.Renew:
 		_, err = bank.Update(ctx, c.Name, func(session *[]string) error {
 			c.values = bankValues{c.Name: *session}
 			*session = []string{c.ID}
@@ -90,6 +101,46 @@ func invokeBank(ctx context.Context, p *process, c *call) error {
 		return nil
 	}
 	return err
+}
+
+// appendToAccounts is one run of a transaction. It records the accounts that it has seen, even if the run fails.
+func appendToAccounts(tx *state.Tx[[]string], c *call, messages []cluster.Packed) error {
+	seen := bankValues{}
+	for _, key := range nameAccounts(program.Accounts) {
+		account, err := tx.Get(key)
+		if err != nil && !errors.Is(err, state.ErrNotFound) {
+			return err
+		}
+		seen[key] = account
+	}
+	c.runs = append(c.runs, seen)
+
+	c.values = maps.Clone(seen)
+	for _, key := range nameAccounts(c.Name) {
+		c.values[key] = append(slices.Clone(seen[key]), c.ID)
+		tx.Set(key, c.values[key])
+	}
+	if c.Name != "" {
+		tx.Send(messages...)
+	}
+	return nil
+}
+
+// readBankPage panics if the page is out of order.
+func readBankPage(ctx context.Context, bank *state.Store[[]string], q state.Query) (bankValues, error) {
+	page, err := bank.Range(ctx, q)
+	if q.Reverse {
+		slices.Reverse(page)
+	}
+
+	values := bankValues{}
+	for i, e := range page {
+		if i > 0 && page[i-1].Key >= e.Key {
+			panic(fmt.Sprintf("Range(%+v) has the keys %q and %q in the wrong order", q, page[i-1].Key, e.Key))
+		}
+		values[e.Key] = e.Value
+	}
+	return values, err
 }
 
 // watchBank keeps a copy of the whole bank on every second process, and of the accounts on the others.

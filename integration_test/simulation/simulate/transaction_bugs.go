@@ -17,13 +17,23 @@ var transactionBugs = []bug{
 		old: "for i, m := range tx.writes {", new: "$0 if $on && m == nil { continue };",
 	},
 	{
-		name: "unchanged-value-gets-ttl", feature: "transactions", features: transactionFeatures,
-		under: "state", function: "bucket.mayRenew",
-		new: "if $on { return true }",
+		name: "reads-of-two-moments", feature: "transactions", features: transactionFeatures,
+		under: "state", function: "attempt.confirmReads",
+		new: "if $on { return applied, nil }",
+	},
+	{
+		name: "index-misses-changes", feature: "transactions", features: transactionFeatures,
+		under: "state", function: "keyIndex.record",
+		new: "if $on && m.Seq != 0 { return nil }",
+	},
+	{
+		name: "kept-value-is-permanent", feature: "expiry", features: expiryFeatures,
+		under: "state", function: "lifetime.after",
+		new: "if $on && l.kind == lifetimeKept { return lifetime{kind: lifetimeUntil}, nil }",
 	},
 	{
 		name: "scan-ends-early", feature: "transactions", features: transactionFeatures,
-		under: "state", function: "bucket.readPrefix",
+		under: "state", function: "bucket.scanPrefix",
 		old: "collect := func(m read.Message) {", new: "$0 if $on && len(latest) == 3 { return };",
 	},
 	{

@@ -14,8 +14,14 @@ const (
 	GetSession Verb = "get-session" // state.Store.Get
 )
 
-// WithSend is the Op.Value of a [Transact] that also starts a job and sends a keyed message, with state.Send.
-const WithSend = 1
+// These are the flags in the Op.Value of those operations.
+const (
+	// WithSend makes a [Transact] also start a job and send a keyed message.
+	WithSend = 1 << iota
+	// SecondForm makes a [Transact] use Store.Transact instead of UpdateMany, a [Scan] use Range, and a [GetSession] rewrite
+	// the session with KeepTTL.
+	SecondForm
+)
 
 // The keys of that store.
 const (
@@ -32,7 +38,7 @@ const (
 
 // SendsWithState reports whether a program has a transaction with [WithSend].
 func (p Program) SendsWithState() bool {
-	return slices.ContainsFunc(p.Ops, func(op Op) bool { return op.Do == Transact && op.Value == WithSend })
+	return slices.ContainsFunc(p.Ops, func(op Op) bool { return op.Do == Transact && op.Value&WithSend != 0 })
 }
 
 // addTransactions inserts competing operations, also before each fault. It has a random source of its own, and leaves out
@@ -48,6 +54,9 @@ func (g *generator) addTransactions() {
 	for _, next := range p.Ops {
 		for _, op := range g.chooseStoreBurst(next) {
 			op.ID = fmt.Sprint("tx", len(ops))
+			if len(ops)%2 == 1 {
+				op.Value |= SecondForm
+			}
 			op.Wait = next.Wait * pick[Duration](g, 0, 1, 2, 2) / 2
 			next.Wait -= op.Wait
 			ops = append(ops, op)
