@@ -10,8 +10,6 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// This file has no clock and does no I/O.
-
 // nameOverhead is the memory of a keyName in a tree, apart from its text.
 const nameOverhead = 80
 
