@@ -122,11 +122,9 @@ func (c etcdClient) putOrders(ctx context.Context, keys []string, value string) 
 	return err
 }
 
-// readOrders names the last key of the page as the end of the range. Otherwise etcd counts all further keys for each page, which
-// a program that does not know its keys cannot avoid.
+// readOrders makes etcd count all further keys of the prefix, which it does for every range with a limit.
 func (c etcdClient) readOrders(ctx context.Context, after string, limit int) (int, error) {
-	n, _ := strconv.Atoi(strings.TrimPrefix(after, orderPrefix)) // It is a result of nameOrder.
-	found, err := c.Get(ctx, after+"\x00", clientv3.WithRange(nameOrder(n+limit+1)), clientv3.WithLimit(int64(limit)))
+	found, err := c.Get(ctx, after+"\x00", clientv3.WithRange(clientv3.GetPrefixRangeEnd(orderPrefix)), clientv3.WithLimit(int64(limit)))
 	if err != nil {
 		return 0, err
 	}
