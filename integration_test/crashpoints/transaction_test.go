@@ -68,26 +68,30 @@ func (p *program) withStore(ctx context.Context, use func(*stores.Store[string])
 
 // replaceAll returns a transaction that leaves only the given pairs of its keys. The step ends when the brief keys have expired.
 func replaceAll(keys, pairs string, brief ...string) func(*program, context.Context) error {
-	var opts []stores.Option
-	if len(brief) > 0 {
-		opts = append(opts, stores.TTL(briefTTL, brief...))
+	want := map[string]string{}
+	for pair := range strings.FieldsSeq(pairs) {
+		key, value, _ := strings.Cut(pair, "=")
+		want[key] = value
 	}
 
-	replace := func(values map[string]string) error {
-		clear(values)
-		for pair := range strings.FieldsSeq(pairs) {
-			key, value, _ := strings.Cut(pair, "=")
-			values[key] = value
+	replace := func(tx *stores.Tx[string]) error {
+		for key := range strings.FieldsSeq(keys) {
+			old, _ := tx.Get(key) // Any error but ErrNotFound fails the run.
+			switch value, hasValue := want[key]; {
+			case !hasValue:
+				tx.Delete(key)
+			case slices.Contains(brief, key):
+				tx.Set(key, value, stores.TTL(briefTTL))
+			case value != old:
+				tx.Set(key, value, stores.Permanent())
+			}
 		}
 		return nil
 	}
 
 	return func(p *program, ctx context.Context) error {
 		err := retry(ctx, func(ctx context.Context) error {
-			return p.withStore(ctx, func(s *stores.Store[string]) error {
-				_, err := s.UpdateMany(ctx, strings.Fields(keys), replace, opts...)
-				return err
-			})
+			return p.withStore(ctx, func(s *stores.Store[string]) error { return s.Transact(ctx, replace) })
 		})
 		time.Sleep(briefTTL) // The brief keys expire.
 		return err

@@ -43,7 +43,8 @@ func (s *service) fillSeats(ctx context.Context, _ string) error {
 		return err
 	}
 
-	_, err = accounts.Update(ctx, "seat.lapsed", func(*account) error { return nil }, state.TTL(time.Millisecond))
+	_, err = accounts.Update(ctx, "seat.lapsed", func(*account) error { return nil }, state.TTL(10*time.Millisecond))
+	time.Sleep(20 * time.Millisecond) // The seat lapses.
 	return err
 }
 
