@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -115,17 +116,15 @@ func letterOf(l cluster.DeadLetter) Letter {
 // Replay sends the selected dead letters to their handlers again and removes them. It returns a *[Problem] with status
 // 400 if the selection is empty or its limit is negative, and with status 409 if it matches no dead letter.
 func (i *Inspector) Replay(ctx context.Context, which Selection) (Settled, error) {
-	return i.settleSelection(ctx, which, cluster.DeadLetters.Replay)
+	return i.settleSelection(ctx, which, deadletters.Replay)
 }
 
 // Drop deletes the selected dead letters permanently. Its errors are those of [Inspector.Replay].
 func (i *Inspector) Drop(ctx context.Context, which Selection) (Settled, error) {
-	return i.settleSelection(ctx, which, cluster.DeadLetters.Drop)
+	return i.settleSelection(ctx, which, deadletters.Drop)
 }
 
-func (i *Inspector) settleSelection(
-	ctx context.Context, which Selection, do func(cluster.DeadLetters, context.Context, uint64) error,
-) (r Settled, err error) {
+func (i *Inspector) settleSelection(ctx context.Context, which Selection, action deadletters.Action) (r Settled, err error) {
 	switch {
 	case which.Group == "" && which.Kind == "" && which.Seqs == nil:
 		return r, &Problem{http.StatusBadRequest, "bad_request", "The selection is empty: set Group, Kind or Seqs."}
@@ -140,22 +139,31 @@ func (i *Inspector) settleSelection(
 	if err != nil {
 		return r, err
 	}
+	letters, err := deadletters.Of(i.node.DeadLetters())
+	if err != nil {
+		return r, i.toProblem(err)
+	}
+
+	var seqs []uint64
 	for _, e := range entries {
-		if !which.Until.IsZero() && e.Died.After(which.Until) {
-			continue
+		if which.Until.IsZero() || !e.Died.After(which.Until) {
+			seqs = append(seqs, e.Seq)
 		}
-		if which.Limit > 0 && r.Done == which.Limit {
-			r.Left++
-			continue
-		}
-		switch err := do(i.node.DeadLetters(), ctx, e.Seq); {
-		case err == nil:
-			r.Done++
-			i.dead().Forget(e.Seq)
-		case !errors.Is(err, cluster.ErrNoDeadLetter): // otherwise another caller removed it first
+	}
+	slices.Sort(seqs) // A selection can list the dead letters of a key in any order, and repeat them.
+	seqs = slices.Compact(seqs)
+
+	// Dead letters that another caller has removed first do not count toward the limit.
+	for limit := cmp.Or(which.Limit, len(seqs)); len(seqs) > 0 && r.Done < limit; {
+		step := seqs[:min(len(seqs), limit-r.Done)]
+		seqs = seqs[len(step):]
+		done, err := letters.Settle(ctx, step, deadletters.Settlement{Action: action, OnSettled: i.dead().Forget})
+		r.Done += done
+		if err != nil {
 			return r, i.toProblem(err)
 		}
 	}
+	r.Left = len(seqs)
 	if r.Done == 0 {
 		return r, &Problem{http.StatusConflict, "gone", "These dead letters have already been replayed or dropped."}
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -47,6 +48,41 @@ func newProgressLine(c *cobra.Command, isForProgram bool) func(text string) {
 		return func(string) {}
 	}
 	return func(text string) { fmt.Fprintf(c.ErrOrStderr(), "\r%-50s\r", text) }
+}
+
+// progressCounter shows on the status line how far a bulk operation has come. It is safe for concurrent use.
+type progressCounter struct {
+	showLine func(text string)
+
+	mu      sync.Mutex
+	shownAt time.Time
+}
+
+func newProgressCounter(c *cobra.Command, isForProgram bool) *progressCounter {
+	return &progressCounter{showLine: newProgressLine(c, isForProgram)}
+}
+
+// show displays a text such as "Canceled 1,200 of 4,000", unless the line has just changed. A total of 0 is unknown.
+func (p *progressCounter) show(verb string, done, total int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if time.Since(p.shownAt) < progressInterval {
+		return
+	}
+
+	p.shownAt = time.Now()
+	text := verb + " " + formatCount(done)
+	if total > 0 {
+		text += " of " + formatCount(total)
+	}
+	p.showLine(text)
+}
+
+func (p *progressCounter) clear() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.shownAt = time.Time{}
+	p.showLine("")
 }
 
 // formatRelative formats a time as "3 min ago" or "in 2 h". The zero time is blank.

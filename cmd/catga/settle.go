@@ -11,11 +11,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/inspect/deadletters"
 )
 
 // newSettle returns the command "replay" or "drop".
@@ -24,16 +24,17 @@ func newSettle(t *target, verb string) *cobra.Command {
 	var perSecond float64
 	yes := false
 	short, done := "Replay dead letters", "replayed. Messages that fail again return to the dead letters"
-	settle := cluster.DeadLetters.Replay
+	action := deadletters.Replay
 	if verb == "drop" {
-		short, done, settle = "Delete dead letters permanently", "deleted", cluster.DeadLetters.Drop
+		short, done, action = "Delete dead letters permanently", "deleted", deadletters.Drop
 	}
 	c := &cobra.Command{
 		Use: verb + " [GROUP|NUMBER...]", Short: short, Args: noEmptyArgs,
 		Long: short + `. Specify groups or sequence numbers, or select with the flags.
 If you do both, the flags narrow the groups and numbers.
 
-Dead letters that arrive after the count are ignored. Nothing changes if an argument is unknown or ambiguous.`,
+Dead letters that arrive after the count are ignored. Nothing changes if an argument is unknown or ambiguous.
+The command shows its progress on a terminal. After Ctrl-C or an error, repeat it to continue.`,
 		Example:           "  catga dead " + verb + " e7a03d\n  catga dead " + verb + " --kind email.send --since 1h --yes",
 		ValidArgsFunction: t.completeArgs(true, groupCompletions),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -51,7 +52,9 @@ Dead letters that arrive after the count are ignored. Nothing changes if an argu
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
 				ctx, letters := c.Context(), n.DeadLetters()
-				seqs, err := selectLetters(ctx, letters, args, f.toDeadFilter(t.now()))
+				progress := newProgressCounter(c, t.json)
+				seqs, err := selectLetters(ctx, letters, args, f.toDeadFilter(t.now()), progress)
+				progress.clear()
 				if err != nil {
 					return err
 				}
@@ -65,7 +68,7 @@ Dead letters that arrive after the count are ignored. Nothing changes if an argu
 						return err
 					}
 				}
-				count, err := settleEach(ctx, seqs, perSecond, func(seq uint64) error { return settle(letters, ctx, seq) })
+				count, err := settleLetters(ctx, letters, seqs, deadletters.Settlement{Action: action, PerSecond: perSecond}, progress)
 				p := newPrinter(c.OutOrStdout())
 				if t.json {
 					return errors.Join(p.printJSON(map[string]int{"done": count, "left": len(seqs) - count}), err)
@@ -87,7 +90,7 @@ Dead letters that arrive after the count are ignored. Nothing changes if an argu
 // arguments, oldest first. The command acts on this fixed list, so it never touches a dead letter that arrives after
 // the user has confirmed.
 func selectLetters(
-	ctx context.Context, letters cluster.DeadLetters, args []string, f cluster.DeadFilter,
+	ctx context.Context, letters cluster.DeadLetters, args []string, f cluster.DeadFilter, progress *progressCounter,
 ) (seqs []uint64, err error) {
 	refs, err := resolveArgs(ctx, letters, args)
 	if err != nil {
@@ -111,6 +114,7 @@ func selectLetters(
 				return nil, err
 			}
 			seqs = append(seqs, l.Seq)
+			progress.show("Found", len(seqs), 0)
 		}
 	}
 	slices.Sort(seqs)
@@ -174,28 +178,22 @@ func resolveArgs(ctx context.Context, letters cluster.DeadLetters, args []string
 	return refs, nil
 }
 
-// settleEach calls settle for each sequence number, at most perSecond times a second unless that is 0. It returns the
-// number of successful calls.
-func settleEach(ctx context.Context, seqs []uint64, perSecond float64, settle func(uint64) error) (count int, err error) {
-	start := time.Now()
-	for _, seq := range seqs {
-		if perSecond > 0 {
-			offset := min(float64(count)/perSecond, 1e9) // seconds; the bound keeps the Duration from overflowing
-			select {
-			case <-time.After(time.Duration(offset*float64(time.Second)) - time.Since(start)):
-			case <-ctx.Done():
-				return count, context.Cause(ctx)
-			}
-		}
-		switch err := settle(seq); {
-		case err == nil:
-			count++
-		// ErrNoDeadLetter means that someone else has removed it in the meantime.
-		case !errors.Is(err, cluster.ErrNoDeadLetter):
-			return count, err
-		}
+// settleLetters replays or drops dead letters, and returns their number.
+func settleLetters(
+	ctx context.Context, public cluster.DeadLetters, seqs []uint64, s deadletters.Settlement, progress *progressCounter,
+) (int, error) {
+	letters, err := deadletters.Of(public)
+	if err != nil {
+		return 0, err
 	}
-	return count, nil
+
+	defer progress.clear()
+	done := 0
+	s.OnSettled = func(uint64) {
+		done++
+		progress.show("Finished", done, len(seqs))
+	}
+	return letters.Settle(ctx, seqs, s)
 }
 
 // confirm asks a yes-or-no question on standard error. It fails if standard input is not a terminal.

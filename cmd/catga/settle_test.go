@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -119,19 +117,4 @@ func TestAmbiguousGroupID(t *testing.T) {
 		s.want(t, 0, other, "dead", "show", id[:shortID])
 		return
 	}
-}
-
-func TestReplayRate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		start := time.Now()
-		count, err := settleEach(t.Context(), []uint64{1, 2, 3, 4}, 2, func(seq uint64) error {
-			if seq == 2 {
-				return cluster.ErrNoDeadLetter
-			}
-			return nil
-		})
-		if took := time.Since(start); count != 3 || err != nil || took != time.Second {
-			t.Errorf("replayed %d in %v (%v), want 3 in 1s", count, took, err)
-		}
-	})
 }

@@ -81,8 +81,8 @@ var operatorBugs = []bug{
 	},
 	{
 		name: "replay-only-drops", feature: "dead letters", features: "only,send,any,permanent,replay",
-		under: "internal/inspect/deadletters", function: "Letters.Replay",
-		new: "if $on { return d.Drop(ctx, seq) }",
+		under: "internal/inspect/deadletters", function: "Letters.replayBatch",
+		new: "if $on { return d.dropBatch(ctx, seqs) }",
 	},
 	{
 		name: "pause-ignored", feature: "pauses", features: "only,send,any,pause",

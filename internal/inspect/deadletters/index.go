@@ -165,7 +165,7 @@ func (d *Letters) extendIndex(ctx context.Context, state jetstream.StreamState) 
 	x.entries = slices.Delete(x.entries, 0, firstAfter(x.entries, max(state.FirstSeq, 1)-1))
 	var previous Entry
 	q := read.Query{Seq: max(x.scanned+1, state.FirstSeq), NextBySubj: ">", Batch: pageSize}
-	for m, err := range d.scan(ctx, q, state.LastSeq) {
+	for m, err := range d.scan(ctx, q, state.LastSeq, false) {
 		if err != nil {
 			return err
 		}

@@ -110,17 +110,18 @@ func WithDeletion(ctx context.Context, id string) context.Context {
 	return context.WithValue(ctx, deletionKey{}, id)
 }
 
-// ReportReplay reopens the job of a dead letter and calls resend. If that is refused, the job has failed again.
+// ReportReplay reopens the job of a dead letter that is about to be resent. The caller passes the result of that to
+// reportResult. If the message was refused, the job has failed again.
 //
 // A record that cannot be updated does not prevent the replay, because a replayed message also reopens its job.
-func (r Reporter) ReportReplay(ctx context.Context, id, kind string, h nats.Header, letter uint64, resend func() error) error {
+func (r Reporter) ReportReplay(ctx context.Context, id, kind string, h nats.Header, letter uint64) (reportResult func(error)) {
 	reopened, _ := r.store.updateBriefly(ctx, id, jobrecord.Reopen{Kind: kind, Incarnation: h.Get(wire.HeaderJob), Letter: letter})
-	err := resend()
-	if errors.Is(err, outcome.ErrNotDelivered) && reopened.Stored() {
-		// If this fails too, or the outcome is unknown, the reconciler completes the replay.
-		_, _ = r.store.updateBriefly(context.WithoutCancel(ctx), id, jobrecord.RevertReopen{Letter: letter, Code: reopened.Before.Code})
+	return func(err error) {
+		if errors.Is(err, outcome.ErrNotDelivered) && reopened.Stored() {
+			// If this fails too, or the outcome is unknown, the reconciler completes the replay.
+			_, _ = r.store.updateBriefly(context.WithoutCancel(ctx), id, jobrecord.RevertReopen{Letter: letter, Code: reopened.Before.Code})
+		}
 	}
-	return err
 }
 
 func (s *Store) updateBriefly(ctx context.Context, id string, e jobrecord.Event) (Change, error) {

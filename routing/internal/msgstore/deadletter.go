@@ -17,6 +17,7 @@ import (
 	"github.com/catga/catga-go/internal/inspect/deadletters"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
@@ -84,10 +85,15 @@ func (s *Store) handlerSeq(e *Entry) uint64 {
 	return 0
 }
 
-// putCopy stores a copy of a message that was stored before. The copy has additional headers, so if it exceeds the size
-// limits, informational headers are dropped, least important first. Otherwise a message of the maximum size could be
-// neither moved nor dead-lettered.
+// putCopy stores a copy of a message that was stored before.
 func (s *Store) putCopy(ctx context.Context, m *nats.Msg) error {
+	s.fitCopy(m)
+	return s.putMessage(ctx, m)
+}
+
+// fitCopy drops informational headers, least important first, while the additional headers of a copy take it past the size
+// limits. Otherwise a message of the maximum size could be neither moved nor dead-lettered.
+func (s *Store) fitCopy(m *nats.Msg) {
 	excess := func() int {
 		size := m.Size() - len(m.Subject)
 		return max(size-int(s.NC.MaxPayload()), size-len(m.Data)-HeaderLimit)
@@ -110,7 +116,6 @@ func (s *Store) putCopy(ctx context.Context, m *nats.Msg) error {
 			delete(m.Header, name)
 		}
 	}
-	return s.putMessage(ctx, m)
 }
 
 // parseDeadLetter parses a message of DEAD.
@@ -127,11 +132,90 @@ func (s *Store) parseDeadLetter(m read.Message) stats.DeadLetter {
 	return l
 }
 
-// replayDeadLetter sends a dead letter's message again, with its attempt count reset.
-func (s *Store) replayDeadLetter(ctx context.Context, l stats.DeadLetter) error {
+// resendDeadLetters sends the messages of dead letters again, and returns the result for each. No message is stored unless
+// the earlier ones with its key are.
+func (s *Store) resendDeadLetters(ctx context.Context, letters []stats.DeadLetter) []error {
+	errs := make([]error, len(letters))
+	subscribed, err := s.findSubscriptions(ctx, letters)
+	if err != nil {
+		return slices.Repeat([]error{err}, len(letters))
+	}
+
+	out := make([]*nats.Msg, len(letters))
+	reportResults := make([]func(error), len(letters))
+	mayBeJobs := !s.Jobs.ConcernsNoJob(ctx, len(letters))
+	_ = flight.ForEach(len(letters), len(letters), func(i int) error {
+		l := letters[i]
+		out[i], errs[i] = s.encodeReplay(l, subscribed[l.Kind])
+		if errs[i] == nil && mayBeJobs {
+			reportResults[i] = s.Jobs.ReportReplay(ctx, l.ID, l.Kind, l.Header, l.Seq)
+		}
+		return nil
+	})
+
+	s.storeReplays(ctx, out, errs)
+
+	_ = flight.ForEach(len(letters), len(letters), func(i int) error {
+		if reportResults[i] != nil {
+			reportResults[i](errs[i])
+		}
+		return nil
+	})
+	return errs
+}
+
+// findSubscriptions reports for the kinds of the dead letters of events whether their subscriptions exist.
+func (s *Store) findSubscriptions(ctx context.Context, letters []stats.DeadLetter) (map[string]bool, error) {
+	subscribed := map[string]bool{}
+	for _, l := range letters {
+		if _, isKnown := subscribed[l.Kind]; isKnown || l.Header.Get(wire.HeaderEvent) == "" {
+			continue
+		}
+		exists, err := s.hasSubscription(ctx, l.Kind)
+		if outcome.Ignore(err, natsio.ErrDenied) != nil {
+			return nil, err
+		}
+		subscribed[l.Kind] = exists
+	}
+	return subscribed, nil
+}
+
+// storeReplays stores the messages that are not nil, and sets their results in errs.
+func (s *Store) storeReplays(ctx context.Context, ms []*nats.Msg, errs []error) {
+	keyed, unkeyed := map[string]batch{}, map[string]batch{} // by stream
+	for i, m := range ms {
+		if m == nil {
+			continue
+		}
+		if !s.isEvent(m) { // See admitParts.
+			var done func()
+			if done, errs[i] = s.Admit(ctx, m); errs[i] == nil {
+				defer done()
+			}
+		}
+
+		stream := s.names.StreamOf(m.Subject)
+		if m.Header.Get(HeaderKey) != "" {
+			keyed[stream] = keyed[stream].add(m, &errs[i])
+		} else if errs[i] == nil {
+			unkeyed[stream] = unkeyed[stream].add(m, &errs[i])
+		}
+	}
+
+	for _, b := range unkeyed {
+		s.storeEach(ctx, b)
+	}
+	for _, b := range keyed {
+		s.storeInOrder(ctx, b)
+	}
+}
+
+// encodeReplay returns the message of a dead letter, with its attempt count reset. isSubscribed says that its kind is that of
+// an existing subscription.
+func (s *Store) encodeReplay(l stats.DeadLetter, isSubscribed bool) (*nats.Msg, error) {
 	to, isBroadcast, err := s.replayTarget(l)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	header := nats.Header{}
 	maps.Copy(header, l.Header)
@@ -148,14 +232,26 @@ func (s *Store) replayDeadLetter(ctx context.Context, l stats.DeadLetter) error 
 	header[wire.HeaderMsgID] = []string{fmt.Sprintf("%s%d.%d", wire.ReplayIDPrefix, l.Seq, l.Died.UnixNano())}
 	m := &nats.Msg{Subject: s.Subject(to.Destination(l.Kind)), Header: header, Data: l.Message.Data}
 	// An event returns to the end of the events, where the order of its key, the limits and rewinds apply to it.
-	if kind := header.Get(wire.HeaderEvent); kind != "" {
-		if subscribed, err := s.hasSubscription(ctx, l.Kind); subscribed {
-			m.Subject, header[wire.HeaderSubscription] = s.Subject(Subscribers.Destination(kind)), []string{l.Kind}
-		} else if err != nil && !errors.Is(err, natsio.ErrDenied) {
-			return err
-		}
+	if kind := header.Get(wire.HeaderEvent); kind != "" && isSubscribed {
+		m.Subject = s.Subject(Subscribers.Destination(kind))
+		header[wire.HeaderSubscription] = []string{l.Kind}
 	}
-	return s.Jobs.ReportReplay(ctx, l.ID, l.Kind, header, l.Seq, func() error { return s.putCopy(ctx, m) })
+	s.fitCopy(m)
+	return m, nil
+}
+
+// checkDeadLetterDrops returns the result of checkDeadLetterDrop for each dead letter.
+func (s *Store) checkDeadLetterDrops(ctx context.Context, letters []stats.DeadLetter) []error {
+	errs := make([]error, len(letters))
+	if s.Jobs.ConcernsNoJob(ctx, len(letters)) {
+		return errs
+	}
+
+	_ = flight.ForEach(len(letters), len(letters), func(i int) error {
+		errs[i] = s.checkDeadLetterDrop(ctx, letters[i])
+		return nil
+	})
+	return errs
 }
 
 // checkDeadLetterDrop returns an error if the undos of a job depend on a dead letter.
