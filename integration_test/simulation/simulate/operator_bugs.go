@@ -3,8 +3,8 @@ package main
 var testKitBugs = []bug{
 	{
 		name: "advance-ignores-timers", feature: "test kit", features: "only,advance,start,any,sleep",
-		under: "clustertest", function: "Cluster.listDelayed",
-		old: "names.Subject(family, \">\")", new: `$0; if $on && family == wire.Timer { return }`,
+		under: "clustertest", function: "Cluster.readDelayed",
+		old: "names.Subject(family, \">\")", new: `$0; if $on && family == wire.Timer { return nil }`,
 	},
 	{
 		name: "advance-doubles", feature: "test kit", features: "only,advance,send,any,after",
