@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/core"
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobsearch"
 )
 
 // Counts is the result of [Count].
@@ -47,13 +49,21 @@ const maxNamedWaits = 50
 // suspended, by what they wait for. It ignores f.Limit. Like a list, a count is not a snapshot, and misses jobs that are
 // updated meanwhile.
 //
-// Count reads every match, which takes seconds per 100,000, and slows down like List while the cluster is busy. Set
-// f.MaxWait to limit its cost. If you need only the waits, set f.State to Waiting, which skips the finished jobs.
+// Count reads every match, and slows down like List while the cluster is busy. If you need only the waits, set f.State to
+// Waiting, which skips the finished jobs.
+//
+// In a bucket of up to 250,000 jobs, Count reads large batches, each of which can delay the writes of jobs by about 100 ms.
+// To count periodically, set f.MaxWait. Count then reads the jobs one by one, which takes seconds per 100,000.
 func Count(ctx context.Context, n *cluster.Node, f Filter) (Counts, error) {
 	s, counts, waits := storeOf(n), Counts{States: map[State]int{}, Statuses: map[string]int{}}, waitTable{}
 	f.Limit = 0
 	var err error
-	counts.Next, counts.Searched, err = s.visitMatches(ctx, f, &s.countPacer, func(j *record) bool {
+	counted := 0
+	query := jobsearch.Query{Pacer: &s.countPacer, MayBatch: f.MaxWait == 0} // A count in slices may be a periodic one.
+	counts.Next, counts.Searched, err = s.visitMatches(ctx, f, query, func(j *record) bool {
+		counted++
+		core.Of(n).ShowProgress("Counted", counted, 0)
+
 		job := s.describe(j)
 		counts.States[job.State]++
 		counts.Statuses[job.Status]++

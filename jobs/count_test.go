@@ -110,3 +110,25 @@ func TestCountBoundsItsGroups(t *testing.T) {
 		}
 	})
 }
+
+func TestCountReadsBatches(t *testing.T) {
+	natstest.Heavy(t)
+	natstest.Bubble(t, func(t *testing.T) {
+		const each = 1000
+		_, n, _ := newPausedFlows(t)
+		wantError(t, startForTenants(t.Context(), n, each, "a b c", nil), nil)
+		wantCanceled(t, n, ofTenant("b"), each) // This leaves gaps.
+
+		for _, f := range []jobs.Filter{{}, {State: jobs.Waiting}, {State: jobs.Canceled}, ofTenant("c")} {
+			before := n.Conn().Stats().OutMsgs
+			batched := count(t, n, f).States
+			requests := int(n.Conn().Stats().OutMsgs - before)
+
+			f.MaxWait = time.Hour
+			single := count(t, n, f).States
+			if total := single[jobs.Waiting] + single[jobs.Canceled]; !maps.Equal(batched, single) || total < each || requests > total/2 {
+				t.Errorf("%+v counts %v with %d requests, want %v with at most %d", f, batched, requests, single, total/2)
+			}
+		}
+	})
+}

@@ -11,17 +11,12 @@ import (
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobsearch"
-	"github.com/catga/catga-go/internal/job/jobstore"
-	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/outcome"
 )
 
 // A job lists its children, and knows its ancestors. A walk follows the lists. Where those have a gap, because a job was
 // deleted, has expired or has continued, it searches the bucket for the jobs that name the walk's root as an ancestor.
-
-// searchPasses is how often a search is made. A job that is updated during one pass moves into the range of the next.
-const searchPasses = 3
 
 var errTooDeep = outcome.Conflict(fmt.Errorf("cannot reach the descendants below a job that is gone, because the job has "+
 	"%d or more ancestors: use the root of its tree instead", jobrecord.MaxAncestors))
@@ -78,7 +73,7 @@ func (w *treeWalk) visitQueued(ctx context.Context) error {
 	for len(w.next) > 0 {
 		level := w.next
 		w.next = nil
-		if err := flight.ForEach(jobstore.RequestsPerJob, len(level), func(i int) error { return w.visitChild(ctx, level[i]) }); err != nil {
+		if err := flight.ForEach(maxBulkJobs, len(level), func(i int) error { return w.visitChild(ctx, level[i]) }); err != nil {
 			return err
 		}
 	}
@@ -105,23 +100,9 @@ func (w *treeWalk) searchDescendants(ctx context.Context, root *record) error {
 		return slices.Contains(j.Lineage(), root.Identity()) && (j.IsRetryable() || !j.Phase(w.now()).HasStopped())
 	}}
 	query.Records = w.records
-	var since time.Time
-	for range searchPasses {
-		began := clock.Of(w.node.Conn()).Now()
-		q := w.index.NewSearch(query)
-		if err := q.SetPage(ctx, jobsearch.Cursor{}, since, time.Time{}); err != nil {
-			return err
-		}
-		err := q.Visit(ctx, time.Time{}, func(j *record) bool {
-			w.enqueue([]childRef{{id: j.ID, parent: j.Notes.Parent, incarnation: j.Notes.ParentIncarnation}}, false)
-			return true
-		})
-		if err != nil {
-			return err
-		}
-		since = began.Add(-time.Second) // The estimate of the server's clock may be ahead.
-	}
-	return nil
+	return w.index.VisitAll(ctx, query, time.Time{}, time.Time{}, func(j *record) {
+		w.enqueue([]childRef{{id: j.ID, parent: j.Notes.Parent, incarnation: j.Notes.ParentIncarnation}}, false)
+	})
 }
 
 func listChildRefs(parent *record, children []jobrecord.Checkpoint) []childRef {

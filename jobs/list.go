@@ -12,7 +12,6 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobsearch"
-	"github.com/catga/catga-go/internal/natsio/pace"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
@@ -73,7 +72,7 @@ func List(ctx context.Context, n *cluster.Node, f Filter) (page Page, err error)
 	page.Jobs = []Job{}
 	ctx = read.AsOfNow(ctx)
 	pauses := s.newPauseView(ctx)
-	page.Next, page.Searched, err = s.visitMatches(ctx, f, &s.pacer, func(j *record) bool {
+	page.Next, page.Searched, err = s.visitMatches(ctx, f, jobsearch.Query{Pacer: &s.pacer}, func(j *record) bool {
 		// A replica that lags can return an earlier revision of a job that is already on the page.
 		if !slices.ContainsFunc(page.Jobs, func(listed Job) bool { return listed.ID == j.ID }) {
 			page.Jobs = append(page.Jobs, pauses.explain(ctx, s.describe(j), j))
@@ -89,7 +88,7 @@ func List(ctx context.Context, n *cluster.Node, f Filter) (page Page, err error)
 // visitMatches calls visit for the jobs that match f, until it returns false or f.MaxWait has passed. It returns the
 // values of Page.Next and Page.Searched.
 func (s *store) visitMatches(
-	ctx context.Context, f Filter, pacer *pace.Pacer, visit func(*record) bool,
+	ctx context.Context, f Filter, query jobsearch.Query, visit func(*record) bool,
 ) (next string, searched float64, err error) {
 	f.normalize()
 	at, err := jobsearch.ParseCursor(f.Cursor)
@@ -100,10 +99,7 @@ func (s *store) visitMatches(
 	if f.MaxWait > 0 {
 		deadline = time.Now().Add(f.MaxWait)
 	}
-	q := s.index.NewSearch(jobsearch.Query{
-		Kind: f.Kind, State: f.chooseIndexedState(), Labels: f.Labels, Pacer: pacer, Records: s.records,
-		Matches: func(j *record) bool { return s.matchForList(j, &f) },
-	})
+	q := s.index.NewSearch(s.restrictQuery(query, &f))
 	if err = q.SetPage(ctx, at, f.Since, f.Until); err == nil {
 		err = q.Visit(ctx, deadline, visit)
 	}
@@ -112,6 +108,20 @@ func (s *store) visitMatches(
 	}
 	next, searched = q.NextPage(at)
 	return next, searched, err
+}
+
+// restrictQuery makes a query select the jobs that match a valid filter, without what a list omits.
+func (s *store) restrictQuery(query jobsearch.Query, f *Filter) jobsearch.Query {
+	query.Kind = f.Kind
+	query.State = f.chooseIndexedState()
+	query.Labels = f.Labels
+	query.Records = s.records
+	query.Matches = func(j *record) bool {
+		isMatch := s.matchesFilter(j, f)
+		trimForList(j)
+		return isMatch
+	}
+	return query
 }
 
 // normalize corrects the fields that people type.
@@ -157,15 +167,9 @@ func (f *Filter) check() error {
 	return errors.Join(problems...)
 }
 
-// matchForList reports whether a job matches f, and removes what a list omits from its record.
-func (s *store) matchForList(j *record, f *Filter) bool {
+// matchesFilter reports whether a job matches f.
+func (s *store) matchesFilter(j *record, f *Filter) bool {
 	if f.Kind != "" && j.Kind != f.Kind || j.Changed.Before(f.Since) || !f.Until.IsZero() && !j.Changed.Before(f.Until) {
-		return false
-	}
-	job := s.describe(j)
-	hasState := f.State == "" || f.State == job.State || string(f.State) == job.Status
-	hasStatus := f.Status == "" || f.Status == job.Status || State(f.Status) == Waiting && job.State == Waiting
-	if !hasState || !hasStatus || f.WaitsFor != "" && !matchesWait(&job, j, f.WaitsFor) {
 		return false
 	}
 	for name, value := range f.Labels {
@@ -173,8 +177,14 @@ func (s *store) matchForList(j *record, f *Filter) bool {
 			return false
 		}
 	}
-	trimForList(j)
-	return true
+	if f.State == "" && f.Status == "" && f.WaitsFor == "" {
+		return true
+	}
+
+	job := s.describe(j)
+	hasState := f.State == "" || f.State == job.State || string(f.State) == job.Status
+	hasStatus := f.Status == "" || f.Status == job.Status || State(f.Status) == Waiting && job.State == Waiting
+	return hasState && hasStatus && (f.WaitsFor == "" || matchesWait(&job, j, f.WaitsFor))
 }
 
 // trimForList removes what a list omits from a record.

@@ -286,5 +286,9 @@ func TestObserverManagesJobsWithGeneratedPermissions(t *testing.T) {
 	}
 	wantListed(t, n, jobs.Filter{State: jobs.Failed}, "x")
 	wantError(t, jobs.Delete(ctx, n, "x"), nil)
+	wantCanceled(t, n, jobs.Filter{Kind: "export"}, wire.JobIndexSpan)
+	if queued, err := n.Queued().Count(ctx, cluster.QueuedFilter{Kind: "export"}); queued != 0 || err != nil {
+		t.Errorf("%d messages of canceled jobs are queued (%v), want none", queued, err)
+	}
 	wantError(t, n.Conn().LastError(), nil)
 }

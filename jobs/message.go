@@ -77,10 +77,15 @@ func (s *store) applyToFirst(
 // unlessReplaced calls do unless a later job has the ID of j, to which a message that was just found may belong.
 func (s *store) unlessReplaced(ctx context.Context, j *record, do func() error) error {
 	current, err := s.records.Read(ctx, j.ID)
-	if err != nil || current.IsOtherIncarnation(j.Notes.Incarnation) || current.Life.Renewals != j.Life.Renewals {
+	if err != nil || isReplaced(j, &current) {
 		return err
 	}
 	return do()
+}
+
+// isReplaced reports whether the current record of an ID belongs to a later job than j.
+func isReplaced(j, current *record) bool {
+	return current.IsOtherIncarnation(j.Notes.Incarnation) || current.Life.Renewals != j.Life.Renewals
 }
 
 // dropCanceledMessage removes the message or the dead letter of a job that has just been canceled, so that it neither

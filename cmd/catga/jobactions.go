@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,21 +22,32 @@ const severalJobsHelp = `
 Nothing changes if one of the IDs is unknown. A job in the wrong state is reported and skipped, and the exit code is
 then 2. With -o json, the output has the form {"done": 1, "left": 0}.`
 
-// jobAction is a command that changes the jobs that its arguments name. It takes no filter, so it cannot affect more
-// jobs than it was given.
+// jobAction is a command that changes the jobs that its arguments name.
 type jobAction struct {
 	done     string // the past participle for the summary
 	question string // asked before the action, unless it is empty or yes is set
 	yes      bool
 	apply    func(context.Context, *cluster.Node, string) error
 	check    func(*cobra.Command, *cluster.Node, string) // may be nil; warns if a success is not the whole story
+	// applyToMatches, if it is not nil, lets flags select the jobs instead. It returns how many it has changed.
+	applyToMatches func(context.Context, *cluster.Node, jobs.Filter, *jobOperator) (int, error)
 }
 
 // newJobAction completes c. Its arguments are completed with the jobs in the given states.
 func newJobAction(t *target, c *cobra.Command, a *jobAction, states ...jobs.State) *cobra.Command {
 	c.Args = cobra.MatchAll(cobra.MinimumNArgs(1), noEmptyArgs)
 	c.ValidArgsFunction = t.completeArgs(true, jobCompletions(c.Name(), states...))
+	var f jobFilter
+	if a.applyToMatches != nil {
+		c.Args = func(c *cobra.Command, ids []string) error {
+			return cmp.Or(noEmptyArgs(c, ids), checkJobSelection(c, ids))
+		}
+		f.addFlags(t, c)
+	}
 	c.RunE = func(c *cobra.Command, ids []string) error {
+		if len(ids) == 0 {
+			return a.runForMatches(t, c, &f)
+		}
 		return t.withObserver(c.Context(), func(n *cluster.Node) error { return a.run(t, c, n, ids) })
 	}
 	if a.question != "" {
@@ -57,17 +69,15 @@ func (a *jobAction) run(t *target, c *cobra.Command, n *cluster.Node, args []str
 		}
 		ids, seen[id] = append(ids, id), true
 	}
-	if a.question != "" && !a.yes {
-		err := confirm(c, fmt.Sprintf("%s: %s of cluster %s at %s?",
-			a.question, formatPlural(len(ids), "job"), n.Cluster(), n.Conn().ConnectedAddr()))
-		if err != nil {
-			return err
-		}
+	operator := newJobOperator(t, c, n, a)
+	if err := operator.confirm(len(ids)); err != nil {
+		return err
 	}
 	count := 0
 	var problems []error
 	for _, id := range ids {
 		err := a.apply(c.Context(), n, id)
+		operator.progress.clear()
 		if err == nil {
 			count++
 			if a.check != nil {
@@ -80,12 +90,17 @@ func (a *jobAction) run(t *target, c *cobra.Command, n *cluster.Node, args []str
 			break
 		}
 	}
-	if t.json {
-		problems = append(problems, newPrinter(c.OutOrStdout()).printJSON(map[string]int{"done": count, "left": len(ids) - count}))
-	} else if count > 0 {
-		problems = append(problems, t.printSuccess(c, "%s %s.", formatPlural(count, "job"), a.done))
+	return errors.Join(append(problems, a.printSummary(t, c, count, len(ids)))...)
+}
+
+func (a *jobAction) printSummary(t *target, c *cobra.Command, done, selected int) error {
+	switch {
+	case t.json:
+		return newPrinter(c.OutOrStdout()).printJSON(map[string]int{"done": done, "left": selected - done})
+	case done > 0:
+		return t.printSuccess(c, "%s %s.", formatPlural(done, "job"), a.done)
 	}
-	return errors.Join(problems...)
+	return nil
 }
 
 // resolveJobID removes the spaces around an ID that was pasted, unless a job has them.
@@ -108,7 +123,7 @@ func warnIfUndoing(c *cobra.Command, n *cluster.Node, id string) {
 }
 
 // jobErrorPrefix matches the package and the operation at the start of an error, which the command line already shows.
-var jobErrorPrefix = regexp.MustCompile(`^jobs: (\w+|skip undo): `)
+var jobErrorPrefix = regexp.MustCompile(`^jobs: (\w+|skip undo|cancel all): `)
 
 func explainJobError(id string, err error) error {
 	if errors.Is(err, jobs.ErrNotFound) || errors.Is(err, cluster.ErrMissing) { // The first job creates the bucket.
@@ -144,20 +159,27 @@ func newJobsCancel(t *target) *cobra.Command {
 		return jobs.Cancel(ctx, n, id)
 	}
 	c := newJobAction(t, &cobra.Command{
-		Use: "cancel ID...", Short: "Cancel waiting or running jobs",
-		Long:    "Prevents a waiting job from running, interrupts a running job, and unblocks the job's key. This cannot be undone." + severalJobsHelp,
-		Example: "  catga jobs cancel export-17\n  catga jobs cancel newsletter-12 --children --yes",
-	}, &jobAction{done: "canceled", question: "Cancel jobs", apply: cancel, check: warnIfUndoing}, jobs.Running, jobs.Waiting)
+		Use: "cancel [ID...]", Short: "Cancel waiting or running jobs",
+		Long: "Prevents a waiting job from running, interrupts a running job, and unblocks the job's key. This cannot be undone." +
+			severalJobsHelp + matchingJobsHelp,
+		Example: `  catga jobs cancel export-17
+  catga jobs cancel newsletter-12 --children --yes
+  catga jobs cancel --label customer=17`,
+	}, &jobAction{
+		done: "canceled", question: "Cancel jobs", apply: cancel, check: warnIfUndoing, applyToMatches: cancelMatches,
+	}, jobs.Running, jobs.Waiting)
 	c.Flags().BoolVar(&children, "children", false, "also cancel the jobs that they have started")
 	return c
 }
 
 func newJobsDelete(t *target) *cobra.Command {
 	return newJobAction(t, &cobra.Command{
-		Use: "delete ID...", Short: "Delete finished jobs permanently",
-		Long:    "Deletes jobs that are done, failed or canceled, with their results, steps and dead letters." + severalJobsHelp,
-		Example: "  catga jobs delete export-17 --yes",
-	}, &jobAction{done: "deleted", question: "Delete jobs permanently", apply: jobs.Delete}, jobs.Failed, jobs.Canceled, jobs.Done)
+		Use: "delete [ID...]", Short: "Delete finished jobs permanently",
+		Long:    "Deletes jobs that are done, failed or canceled, with their results, steps and dead letters." + severalJobsHelp + matchingJobsHelp,
+		Example: "  catga jobs delete export-17 --yes\n  catga jobs delete --kind export --state failed --until 7d",
+	}, &jobAction{
+		done: "deleted", question: "Delete jobs permanently", apply: jobs.Delete, applyToMatches: deleteMatches,
+	}, jobs.Failed, jobs.Canceled, jobs.Done)
 }
 
 func newJobsSkipUndo(t *target) *cobra.Command {

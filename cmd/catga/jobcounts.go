@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"runtime/debug"
 	"strings"
 	"time"
 
@@ -16,7 +17,7 @@ func newJobsCount(t *target) *cobra.Command {
 	var f jobFilter
 	c := &cobra.Command{
 		Use: "count", Short: "Count jobs by status, and suspended jobs by what they wait for", Args: cobra.NoArgs,
-		Long: `Counts the jobs that match all flags. It reads each of them, which takes seconds per 100,000.
+		Long: `Counts the jobs that match all flags. It reads each of them, and shows its progress on a terminal.
 With --state waiting, it skips the finished jobs.`,
 		Example: "  catga jobs count\n  catga jobs count --kind checkout --state waiting",
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -25,10 +26,12 @@ With --state waiting, it skips the finished jobs.`,
 				return err
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
-				showProgress := newProgressLine(c, t.json)
-				showProgress("Counting…")
+				// A count keeps almost none of the records that it decodes, so a small heap would be collected all the time.
+				defer debug.SetGCPercent(debug.SetGCPercent(400))
+
+				operator := newJobOperator(t, c, n, nil)
 				counts, err := jobs.Count(c.Context(), n, f.withPeriod(filter, t.now()))
-				showProgress("")
+				operator.progress.clear()
 				if err != nil {
 					return err
 				}

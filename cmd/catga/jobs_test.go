@@ -213,7 +213,8 @@ func TestJobsRefusesEmptyInput(t *testing.T) {
 		`--until must be`:     {"ls", "--until", "-1h"},
 		`--limit must be`:     {"ls", "--limit", "0"},
 		`argument 2 is empty`: {"delete", "x", "", "--yes"},
-		`at least 1 arg`:      {"cancel", "--yes"},
+		`at least 1 arg`:      {"retry"},
+		`specify the IDs`:     {"cancel", "--yes"},
 		`unknown command`:     {"remove", "x"},
 	} {
 		// The empty server makes the command fail in another way if it gets as far as connecting.

@@ -77,6 +77,12 @@ var jobOperations = []operation{
 		c.hasEffect = c.isJob(c.id+"child", jobs.Canceled)
 		return jobs.CancelWithChildren(c.begin(), c.node, c.id)
 	}},
+	{"jobs.CancelAll", func(c *cell) error {
+		c.suspendJob(awaitValue)
+		c.hasEffect = c.isJob(c.id, jobs.Canceled)
+		_, err := jobs.CancelAll(c.begin(), c.node, jobs.Filter{Labels: map[string]string{"cell": c.id}})
+		return err
+	}},
 	{"jobs.Delete", func(c *cell) error {
 		c.finishJob()
 		c.hasEffect = func() bool {

@@ -33,6 +33,8 @@ type Parts struct {
 	// Editor is nil unless package stateedit has created the node. state.Open then stores the editor of the store there. Such a
 	// store may change the settings of its stream despite Config.NoProvision, and relays no messages.
 	Editor *statestores.Editor
+	// Operator is nil unless the node belongs to the catga command, which sets it.
+	Operator Operator
 
 	// PendingOwnership describes a change of readiness or tasks that the node has not published or applied yet, or returns
 	// "". RunningTasks returns the keys whose tasks are running, or false without such a spread. Both serve clustertest.
@@ -40,6 +42,21 @@ type Parts struct {
 	RunningTasks     func(spread string) (keys []string, ok bool)
 
 	values sync.Map // see Get
+}
+
+// Operator is the user of the catga command, who follows the bulk operations of package jobs.
+type Operator interface {
+	// ConfirmCancel is called before jobs.CancelAll changes anything, which it does only if the result is nil.
+	ConfirmCancel(jobs int) error
+	// ShowProgress is called for each job, also concurrently. verb is a word such as "Found". A total of 0 is unknown.
+	ShowProgress(verb string, done, total int)
+}
+
+// ShowProgress passes the progress of a bulk operation to the Operator, if there is one.
+func (p *Parts) ShowProgress(verb string, done, total int) {
+	if p.Operator != nil {
+		p.Operator.ShowProgress(verb, done, total)
+	}
 }
 
 // Node is a *cluster.Node, which embeds a [Holder].

@@ -24,16 +24,17 @@ func ExtendRelay(ctx context.Context, graceful error) (copying, confirming conte
 		return ctx, ctx, func() {}
 	}
 
-	copying, cancelCopy := extendContext(ctx, graceful, copyGrace)
-	confirming, cancelConfirm := extendContext(ctx, graceful, confirmGrace)
+	copying, cancelCopy := Extend(ctx, graceful, copyGrace)
+	confirming, cancelConfirm := Extend(ctx, graceful, confirmGrace)
 	return copying, confirming, func() {
 		cancelCopy()
 		cancelConfirm()
 	}
 }
 
-// extendContext keeps the values and the deadline of ctx.
-func extendContext(ctx context.Context, graceful error, grace time.Duration) (context.Context, context.CancelFunc) {
+// Extend returns a context that outlives ctx by a grace period if the error or the cause of ctx is graceful. It keeps the
+// values and the deadline of ctx.
+func Extend(ctx context.Context, graceful error, grace time.Duration) (context.Context, context.CancelFunc) {
 	extended, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stopDeadline := func() {}
 	deadline, hasDeadline := ctx.Deadline()

@@ -11,5 +11,6 @@
 //   - later.go reads delayed messages and retries.
 //   - dispatched.go reads the queues that have a dispatcher: key partitions and lanes.
 //   - events.go reads the backlog of a subscription from its position.
-//   - remove.go deletes messages and cancels their jobs, and deadletter.go makes one a dead letter.
+//   - remove.go deletes messages and cancels their jobs, and deadletter.go makes one a dead letter. picked.go
+//     deletes the messages of jobs that are canceled already.
 package queued

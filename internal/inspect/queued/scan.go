@@ -51,7 +51,8 @@ type scan struct {
 	*Inspector
 	filter             Filter
 	counting, dropping bool
-	downstream         bool // see run
+	downstream         bool      // see run
+	since              time.Time // see skipOlder
 	progress           stats.QueuedProgress
 
 	infos       map[wire.Stream]*jetstream.StreamInfo // as first seen, so that a scan ends although messages keep arriving
@@ -153,6 +154,10 @@ func (s *scan) listStored(ctx context.Context, stream wire.Stream, family wire.F
 
 // scanQueue reads one queue from a position on. It returns false if the scan is over.
 func (s *scan) scanQueue(ctx context.Context, at position, visit func(queue, batch) (bool, error)) (bool, error) {
+	at, hasNewer, err := s.skipOlder(ctx, at)
+	if err != nil || !hasNewer {
+		return err == nil, err
+	}
 	q, err := s.openQueue(ctx, at.queueName)
 	if err != nil {
 		return false, err

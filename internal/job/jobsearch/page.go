@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
@@ -46,6 +47,7 @@ func (q *Search) SetPage(ctx context.Context, at Cursor, since, until time.Time)
 		return err
 	}
 	state := &info.State
+	q.entries = state.Msgs
 	floor, err := q.findSequence(ctx, state, since)
 	if err != nil {
 		return err
@@ -89,4 +91,30 @@ func (q *Search) findSequence(ctx context.Context, state *jetstream.StreamState,
 		return err
 	})
 	return seq, err
+}
+
+// maxPasses ends [Index.VisitAll] on a busy cluster. Each pass is much shorter than the previous one.
+const maxPasses = 5
+
+// VisitAll calls visit for the matches that were last updated in a period, possibly more than once. A job that is updated
+// during a search moves out of its range, so further passes cover what was written during the previous one.
+func (x *Index) VisitAll(ctx context.Context, query Query, since, until time.Time, visit func(*jobrecord.Record)) error {
+	var covered uint64
+	for range maxPasses {
+		q := x.NewSearch(query)
+		if err := q.SetPage(ctx, Cursor{}, since, until); err != nil || q.start <= covered {
+			return err
+		}
+		q.floor = max(q.floor, covered+1)
+		covered = q.start
+
+		err := q.Visit(ctx, time.Time{}, func(j *jobrecord.Record) bool {
+			visit(j)
+			return true
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

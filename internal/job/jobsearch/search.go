@@ -1,5 +1,6 @@
 // Package jobsearch finds jobs in their bucket by kind, state and labels. index.go writes the index, search.go walks the
-// bucket with its help, page.go divides a search into pages, and survey.go describes a range for the census.
+// bucket with its help, and batch.go reads its dense parts. page.go divides a search into pages, and survey.go describes a
+// range for the census.
 package jobsearch
 
 import (
@@ -39,6 +40,8 @@ type Query struct {
 	Matches func(*jobrecord.Record) bool // may modify the record
 	Pacer   *pace.Pacer                  // slows the search down while the cluster is busy; nil for never
 	Records *jobstore.Store              // recognizes the records that a crash has revived; nil to match those too
+	// MayBatch lets the search read far ahead, which briefly holds up the writes to the bucket: see batch.go.
+	MayBatch bool
 }
 
 // Search walks the bucket from its newest message to its oldest, one window of sequences at a time. The index reduces a
@@ -57,6 +60,8 @@ type Search struct {
 	start, floor     uint64 // the highest and the lowest sequence to search
 	unopened         uint64 // the highest sequence below the windows so far
 	windowSize       uint64
+	isIndexed        bool              // whether the index describes the current window
+	entries          uint64            // how many the bucket has, if SetPage has found that out
 	nextSegment      uint64            // the highest segment below the start that has not been read
 	above, lastAbove uint64            // the highest segment above the start that has been read, and that is worth reading
 	skipped          map[uint64]uint64 // a sparse bit set of the sequences that the index rules out
@@ -159,6 +164,8 @@ func (q *Search) advance(ctx context.Context) error {
 	step := q.readSpans
 	if len(q.spans) == 0 {
 		step = q.openWindow
+	} else if bottom, wanted := q.planBatch(); wanted > 0 {
+		step = func(ctx context.Context) error { return q.readBatch(ctx, bottom, wanted) }
 	}
 	if q.Pacer == nil {
 		return natsio.Retry(ctx, q.NC, step, natsio.LargeReply())
@@ -195,7 +202,8 @@ func (q *Search) openWindow(ctx context.Context) error {
 			return err
 		}
 	}
-	if len(segments) == 0 {
+	q.isIndexed = len(segments) > 0
+	if !q.isIndexed {
 		// The index has expired here, and so have most records. Doubling the window crosses any gap quickly.
 		low = high + 1 - min(q.windowSize, high+1-q.floor)
 		q.windowSize *= 2
@@ -282,14 +290,7 @@ func (q *Search) readSpans(ctx context.Context) error {
 		if found = found[:len(found)-1]; m.Seq < s.low || m.Seq > s.high {
 			continue
 		}
-		if q.start-m.Seq < maxLag {
-			q.newest[m.Subject] = max(q.newest[m.Subject], m.Seq)
-		}
-		if q.survey != nil {
-			q.survey.addMessage(m)
-		} else if j := q.MatchMessage(m); j != nil {
-			rest = append(rest, span{low: m.Seq, high: m.Seq, match: j, subject: m.Subject})
-		}
+		rest = q.appendMatch(rest, m)
 		middle := m.Seq + (s.high-m.Seq)/2
 		for _, half := range []span{{low: m.Seq + 1, high: middle}, {low: middle + 1, high: s.high}} {
 			if half.low <= half.high {
@@ -299,4 +300,17 @@ func (q *Search) readSpans(ctx context.Context) error {
 	}
 	q.spans = append(q.spans[:bottom], rest...)
 	return nil
+}
+
+// appendMatch examines a message that the search has read, and appends its span if it is a match.
+func (q *Search) appendMatch(spans []span, m read.Message) []span {
+	if q.start-m.Seq < maxLag {
+		q.newest[m.Subject] = max(q.newest[m.Subject], m.Seq)
+	}
+	if q.survey != nil {
+		q.survey.addMessage(m)
+	} else if j := q.MatchMessage(m); j != nil {
+		spans = append(spans, span{low: m.Seq, high: m.Seq, match: j, subject: m.Subject})
+	}
+	return spans
 }
