@@ -27,7 +27,7 @@ func listRules() []rule {
 		backlogRules, membershipRules, retirementRules, callRules, lockRules, logRules, endingRules, cartRules, rerunRules,
 		outboxRules, repeatedRowRules,
 		ownerRules, presenceRules, rushRules, revivalRules, churnRules, transactionRules, expiryRules,
-		stateSendRules, fallingDueRules, floodRules, windowRules)
+		stateSendRules, fallingDueRules, floodRules, windowRules, bulkRules)
 }
 
 // checker applies the rules to a history.

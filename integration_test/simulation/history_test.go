@@ -58,6 +58,7 @@ type history struct {
 	catchUpLoss   *catchUpLoss
 	revival       *revival
 	flood         *flood
+	bulk          *bulk
 	windowRestart *windowRestart
 	dueChanges    []*dueChange
 	churn         churnHistory

@@ -85,6 +85,16 @@ var operatorBugs = []bug{
 		new: "if $on { return d.dropBatch(ctx, seqs) }",
 	},
 	{
+		name: "replay-reverses-batch", feature: "dead letters", features: "only,bulk",
+		under: "internal/inspect/deadletters", function: "Letters.replayBatch",
+		new: "if $on { slices.Reverse(seqs) }",
+	},
+	{
+		name: "bulk-cancel-keeps-messages", feature: "jobs", features: "only,bulk",
+		under: "jobs", function: "store.dropInOnePass",
+		new: "if $on { return nil }",
+	},
+	{
 		name: "pause-ignored", feature: "pauses", features: "only,send,any,pause",
 		under: "routing", function: "Runner.SetClusterPause",
 		new: "if $on { paused = false }",

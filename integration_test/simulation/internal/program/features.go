@@ -85,6 +85,7 @@ func listChances() map[string]int {
 		useFallingDue:           20,
 		string(FloodEvents):     15,
 		string(RestartInWindow): 10,
+		string(Bulk):            10,
 		string(Advance):         3,
 	}
 	for _, name := range slices.Concat(
