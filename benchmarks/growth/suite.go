@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -16,9 +17,9 @@ import (
 
 const (
 	suiteName = "growth"
-	factor    = 10 // between the two sizes
 
-	defaultMaxRatio = 15
+	defaultFactor = 10  // between the two sizes
+	tolerance     = 1.5 // by which the cost may grow faster than the input
 )
 
 // operation is one row of the results.
@@ -28,24 +29,33 @@ type operation struct {
 	unit string // what size counts
 	// minSize is the lowest small size at which the operation makes sense.
 	minSize int
-	// maxRatio replaces defaultMaxRatio for an operation whose cost is known to grow faster than its input.
+	// factor replaces defaultFactor.
+	factor int
+	// maxRatio replaces the bound that follows from tolerance, if the cost is known to grow faster than the input.
 	maxRatio float64
+	// waitsMinutes says that the setup has to let that much real time pass.
+	waitsMinutes bool
+	// runsCommand says that the operation needs the catga command.
+	runsCommand bool
 	// note says what is measured.
 	note string
 	// run prepares an input of t.size, passes the operation to t.measure, and verifies the result.
 	run func(ctx context.Context, t *trial) error
 }
 
+func (op operation) sizeFactor() int { return cmp.Or(op.factor, defaultFactor) }
+
 var operations = slices.Concat(
 	queueOperations, callOperations, keyOperations, laneOperations, eventOperations, queuedOperations,
 	deadLetterOperations, topicOperations, stateOperations, jobOperations, lockOperations, clusterOperations,
-	presenceOperations, oversizedOperations,
+	presenceOperations, oversizedOperations, bulkOperations, refusalOperations,
 )
 
 // sample is the result of one trial.
 type sample struct {
 	Client, Server  bench.Cost
 	Messages, Bytes uint64
+	Elapsed         time.Duration
 }
 
 // figures are the columns of the results. The floor for memory is the size of one block of the server's file store,
@@ -71,6 +81,9 @@ type Suite struct {
 	scale    float64
 	timeout  time.Duration
 	profiles string
+	servers  func() int // nil means 1
+	synced   bool
+	command  string
 }
 
 // Flags implements bench.Suite.
@@ -78,6 +91,9 @@ func (s *Suite) Flags(flags *flag.FlagSet) {
 	flags.Float64Var(&s.scale, "scale", 1, "growth: multiply all input sizes by this factor")
 	flags.DurationVar(&s.timeout, "trial-timeout", 5*time.Minute, "growth: timeout of one case at one size, with its setup")
 	flags.StringVar(&s.profiles, "profiles", "", "growth: write CPU profiles of clients and servers to this directory")
+	flags.BoolVar(&s.synced, "synced", false, "growth: make the servers sync each write")
+	flags.StringVar(&s.command, "catga", "", "growth: path of the catga command; empty builds it")
+	s.servers = bench.ServersFlag(flags)
 }
 
 // Cases implements bench.Suite.
@@ -93,9 +109,9 @@ func (*Suite) Cases() []string {
 func (*Suite) Targets() []bench.Target {
 	var targets []bench.Target
 	for _, op := range operations {
-		maxRatio := cmp.Or(op.maxRatio, defaultMaxRatio)
+		maxRatio := cmp.Or(op.maxRatio, tolerance*float64(op.sizeFactor()))
 		targets = append(targets, bench.Target{
-			Case: op.name, Says: fmt.Sprintf("at most %v times the cost for %d times the input", maxRatio, factor),
+			Case: op.name, Says: fmt.Sprintf("at most %v times the cost for %d times the input", maxRatio, op.sizeFactor()),
 			Met: func(r bench.Result) bool { return r.Ours <= maxRatio },
 		})
 	}
@@ -130,12 +146,25 @@ func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options)
 
 // compareSizes runs op at both sizes in each round.
 func (s *Suite) compareSizes(ctx context.Context, op operation, rounds int) (bench.Result, error) {
-	small := max(int(float64(op.size)*s.scale/factor+0.5), op.minSize, 1)
+	command := s.command
+	if op.runsCommand && command == "" {
+		dir, err := os.MkdirTemp("", "catga-growth-")
+		if err != nil {
+			return bench.Result{}, err
+		}
+		defer os.RemoveAll(dir)
+		if command, err = buildCommand(ctx, dir); err != nil {
+			return bench.Result{}, err
+		}
+	}
+
+	factor := op.sizeFactor()
+	small := max(int(float64(op.size)*s.scale/float64(factor)+0.5), op.minSize, 1)
 	growth := &bench.Growth{Small: small, Large: small * factor, Of: op.unit}
 	samples := map[int][]sample{}
 	for range rounds {
 		for _, size := range []int{growth.Small, growth.Large} {
-			got, err := s.runTrial(ctx, op.name, size)
+			got, err := s.runTrial(ctx, trialSpec{Operation: op.name, Size: size, Command: command})
 			if err != nil {
 				return bench.Result{}, fmt.Errorf("%s with %d %s: %w", op.name, size, op.unit, err)
 			}
@@ -155,29 +184,51 @@ func (s *Suite) compareSizes(ctx context.Context, op operation, rounds int) (ben
 		worst = max(worst, figure.Ratio)
 	}
 	return bench.Result{
-		Suite: suiteName, Case: op.name, Servers: 1, Unit: "times", LowerIsBetter: true, Note: op.note,
+		Suite: suiteName, Case: op.name, Servers: s.countServers(), Unit: "times", LowerIsBetter: true,
+		Note: op.note + "; " + describeRate(samples[growth.Large], growth.Large),
 		Ours: worst, Min: worst, Max: worst, Samples: rounds, Growth: growth,
 	}, nil
 }
 
-// runTrial starts a server and a client, and meters the server while the client measures its operation.
-func (s *Suite) runTrial(ctx context.Context, name string, size int) (sample, error) {
-	servers, err := bench.StartServers(1)
+// describeRate returns the median and the range of the rates of trials. No target depends on them.
+func describeRate(trials []sample, size int) string {
+	var rates []float64
+	for _, t := range trials {
+		rates = append(rates, float64(size)/t.Elapsed.Seconds())
+	}
+	slices.Sort(rates)
+	return fmt.Sprintf("%.0f a second (%.0f to %.0f)", bench.Median(rates), rates[0], rates[len(rates)-1])
+}
+
+func (s *Suite) countServers() int {
+	if s.servers == nil {
+		return 1
+	}
+	return s.servers()
+}
+
+// runTrial starts the servers and a client, and meters the servers while the client measures its operation.
+func (s *Suite) runTrial(ctx context.Context, spec trialSpec) (sample, error) {
+	start := bench.StartServers
+	if s.synced {
+		start = bench.StartSyncedServers
+	}
+	servers, err := start(s.countServers())
 	if err != nil {
 		return sample{}, err
 	}
 	defer servers.Close()
-	server := servers.All()[0]
 	client, err := bench.StartRole(roleClient)
 	if err != nil {
 		return sample{}, err
 	}
 	defer client.Kill()
 
-	spec := trialSpec{Operation: name, Size: size, URL: servers.URL(), Timeout: s.timeout}
+	spec.URL = servers.URL()
+	spec.Timeout = s.timeout
 	var serverProfile string
 	if s.profiles != "" {
-		prefix := filepath.Join(s.profiles, fmt.Sprintf("%s-%d-", name, size))
+		prefix := filepath.Join(s.profiles, fmt.Sprintf("%s-%d-", spec.Operation, spec.Size))
 		spec.Profile, serverProfile = prefix+"client", prefix+"server"
 	}
 	// The client enforces the timeout itself, with a more useful error. This one is for a client that hangs.
@@ -187,15 +238,25 @@ func (s *Suite) runTrial(ctx context.Context, name string, size int) (sample, er
 	if _, err := advanceClient(ctx, client, spec); err != nil {
 		return sample{}, fmt.Errorf("setup: %w", err)
 	}
-	if err := errors.Join(servers.Profile(serverProfile), server.StartMeter()); err != nil {
+	if err := servers.Profile(serverProfile); err != nil {
 		return sample{}, err
+	}
+	for _, server := range servers.All() {
+		if err := server.StartMeter(); err != nil {
+			return sample{}, err
+		}
 	}
 	got, err := advanceClient(ctx, client, proceed{})
 	if err != nil {
 		return sample{}, err
 	}
-	if got.Server, err = server.StopMeter(); err != nil {
-		return sample{}, err
+	for _, server := range servers.All() {
+		cost, err := server.StopMeter()
+		if err != nil {
+			return sample{}, err
+		}
+		got.Server.CPU += cost.CPU
+		got.Server.Memory += cost.Memory
 	}
 	if err := servers.Profile(""); err != nil {
 		return sample{}, err

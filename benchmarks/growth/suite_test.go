@@ -48,8 +48,12 @@ func TestEveryOperation(t *testing.T) {
 	natstest.Scenario(t)
 	for _, op := range operations[:len(operations)-len(controls)] {
 		t.Run(op.name, func(t *testing.T) {
-			t.Parallel()
 			s := &Suite{scale: 0.002, timeout: time.Minute}
+			if op.waitsMinutes {
+				natstest.Slow(t)
+				s.timeout = 5 * time.Minute
+			}
+			t.Parallel()
 			out := bench.NewPrinter(io.Discard, true)
 			if err := s.Run(t.Context(), out, bench.Options{Cases: []string{op.name}}); err != nil {
 				t.Fatal(err)
@@ -59,7 +63,7 @@ func TestEveryOperation(t *testing.T) {
 				t.Fatalf("got %d results, want 1", len(results))
 			}
 			r := results[0]
-			if r.Note == "" || r.Ours <= 0 || r.Growth.Of == "" || r.Growth.Large != factor*r.Growth.Small {
+			if r.Note == "" || r.Ours <= 0 || r.Growth.Of == "" || r.Growth.Large != op.sizeFactor()*r.Growth.Small {
 				t.Errorf("incomplete result: %+v, %+v", r, r.Growth)
 			}
 		})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"os"
 	"runtime/pprof"
 	"slices"
@@ -25,6 +26,7 @@ type (
 		URL       string
 		Timeout   time.Duration
 		Profile   string // file for a CPU profile of the measurement, or empty
+		Command   string // path of the catga command, if the operation needs it
 	}
 	proceed     struct{}
 	phaseReport struct {
@@ -40,11 +42,13 @@ type trial struct {
 	size    int
 	url     string
 	profile string
+	command string
 	in      *json.Decoder
 	out     *json.Encoder
 
-	mu    sync.Mutex
-	conns []*nats.Conn
+	mu         sync.Mutex
+	conns      []*nats.Conn
+	commandCPU time.Duration
 }
 
 func runClient(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
@@ -58,7 +62,7 @@ func runClient(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, spec.Timeout)
 	defer cancel()
-	t := &trial{size: spec.Size, url: spec.URL, profile: spec.Profile, in: in, out: out}
+	t := &trial{size: spec.Size, url: spec.URL, profile: spec.Profile, command: spec.Command, in: in, out: out}
 	var report phaseReport
 	if err := operations[i].run(ctx, t); err != nil {
 		report.Err = fmt.Sprintf("%.500s", err)
@@ -92,9 +96,14 @@ func (t *trial) runMetered(f func() error) (sample, error) {
 	}
 	meter := bench.StartMeter()
 	messagesBefore, bytesBefore := t.countTraffic()
+	begin := time.Now()
 	err := f()
+	elapsed := time.Since(begin)
 	messages, bytes := t.countTraffic()
-	return sample{Client: meter.Stop(), Messages: messages - messagesBefore, Bytes: bytes - bytesBefore}, err
+
+	got := sample{Client: meter.Stop(), Messages: messages - messagesBefore, Bytes: bytes - bytesBefore, Elapsed: elapsed}
+	got.Client.CPU += t.commandCPU
+	return got, err
 }
 
 func (t *trial) endPhase(s sample) error {
@@ -124,7 +133,8 @@ func (t *trial) newNode(ctx context.Context, id string) (*cluster.Node, error) {
 	t.mu.Lock()
 	t.conns = append(t.conns, nc)
 	t.mu.Unlock()
-	return cluster.New(nc, cluster.Config{Cluster: "growth", Node: id})
+	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})) // Each dead letter is a warning.
+	return cluster.New(nc, cluster.Config{Cluster: "growth", Node: id, Log: log})
 }
 
 // join returns a new member. register adds its handlers and may be nil.
