@@ -73,6 +73,7 @@ const (
 	peerJobsTraced     = "jobs with otel"
 	peerJobsTenth      = "a tenth of the jobs"
 	peerStateJobs      = "jobs with state"
+	peerRaw            = "raw"
 	peerJetStream      = "jetstream"
 	peerJetStreamTuned = "jetstream tuned"
 	peerRiver          = "river"
@@ -91,6 +92,7 @@ var peers = map[string]peer{
 	peerJobsTraced:     {serverCatga, openTracedJobs},
 	peerJobsTenth:      {serverCatga, openJobs()},
 	peerStateJobs:      {serverCatga, openStateJobs},
+	peerRaw:            {serverNATS, openRaw},
 	peerJetStream:      {serverNATS, openJetStream(false)},
 	peerJetStreamTuned: {serverNATS, openJetStream(true)},
 	peerRiver:          {serverPostgres, openRiver(false, riverWorkers)},

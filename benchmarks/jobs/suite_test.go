@@ -72,7 +72,7 @@ func expectLines(t *testing.T, servers int, names ...string) {
 func TestEveryCasePrintsItsLines(t *testing.T) { expectLines(t, 1, (&Suite{}).Cases()...) }
 
 func TestEveryPeerRunsOnReplicatedServers(t *testing.T) {
-	expectLines(t, 3, caseSend64, caseBacklog, caseJobsBacklog)
+	expectLines(t, 3, caseSend64, caseBacklog, caseJobsTx16, caseJobsBacklog)
 }
 
 // TestReplicationIsSynchronous checks that no peer acknowledges a job that only one server has.

@@ -44,13 +44,15 @@ type Result struct {
 type Used struct {
 	// CPU is the processor time for 1,000 jobs, in milliseconds.
 	CPU float64 `json:"cpu_ms_per_1000"`
+	// ClientCPU is the part of CPU that the clients have used.
+	ClientCPU float64 `json:"client_cpu_ms_per_1000"`
 	// Memory is in megabytes.
 	Memory float64 `json:"mb"`
 }
 
 // String formats the usage for the table.
 func (u Used) String() string {
-	return fmt.Sprintf("%.4g ms CPU per 1,000 jobs, %.0f MB", u.CPU, u.Memory)
+	return fmt.Sprintf("%.0f + %.0f µs CPU per job in servers + client, %.0f MB", u.CPU-u.ClientCPU, u.ClientCPU, u.Memory)
 }
 
 // Of returns r with the statistics of samples filled in. It does not modify samples.
