@@ -64,10 +64,11 @@ func TestAllocationsPerJob(t *testing.T) {
 	}
 
 	// The limits leave about a dozen for noise.
-	for name, limit := range map[string]uint64{"Start": 135, "StartBatch": 83, "a run in a backlog": 176} {
+	for name, limit := range map[string]uint64{"Start": 122, "StartBatch": 80, "a run in a backlog": 142} {
 		if usesRaceDetector() { // It defeats pools at random.
 			limit += limit / 4
 		}
+		t.Logf("%s makes %d allocations per job", name, least[name])
 		if least[name] > limit {
 			t.Errorf("%s makes %d allocations per job, want at most %d", name, least[name], limit)
 		}

@@ -191,6 +191,11 @@ func (r *Record) IsUntouched() bool { return r.State == Waiting && r.Attempt == 
 // that repeats a start says so only by clearing Starter.
 func (r *Record) MayHaveTwoMessages() bool { return r.Doubled || r.IsUntouched() && r.Starter == "" }
 
+// MayHaveCheckpoints reports whether a run has to load the checkpoints of the job, which may be in pages.
+func (r *Record) MayHaveCheckpoints() bool {
+	return !r.IsEmpty() || r.Notes.Paged || r.Notes.Wait.Timer != "" || r.Flow.Queues != nil
+}
+
 // IsAwaited reports whether another job may need the outcome of this one.
 func (r *Record) IsAwaited() bool {
 	return r.Notes.Parent != "" || r.Notes.Awaited || len(r.Notes.Waiters) > 0
