@@ -20,11 +20,11 @@ var stateOperations = []operation{
 		note: "All, 3 times, after one key was overwritten",
 	},
 	{
-		name: "state_range", size: 100_000, unit: "keys", run: measureRange,
+		name: "state_range", size: 100_000, unit: "keys", run: measureRange, factor: 100,
 		note: "Range reads all keys in pages of 50, and a key changes before every tenth page",
 	},
 	{
-		name: "state_transact", size: 20_000, unit: "keys", run: measureTransact,
+		name: "state_transact", size: 20_000, unit: "keys", run: measureTransact, factor: 100,
 		note: "each transaction reads a shared key, and rewrites one with KeepTTL",
 	},
 	{
