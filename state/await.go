@@ -36,15 +36,18 @@ func (b *bucket) awaitRelay(ctx context.Context, tx transaction) {
 	ctx, cancel := context.WithTimeout(ctx, maxRelayWait)
 	defer cancel()
 
+	relay := b.shared.outbox.relay
+	pageEnd := relay.pageEnd.Load()
 	for {
 		delay := natsio.DelayByAge(time.Since(began), rowPollDivisor, minRowPoll, maxRowPoll)
 		if delay == maxRowPoll { // The relay may have left since the commit, of which an observer gets no notification.
 			b.shared.outbox.committed.notify()
 		}
-		if !natsio.Sleep(ctx, delay) {
+		if !awaitNextPoll(ctx, delay, pageEnd) {
 			return
 		}
 
+		pageEnd = relay.pageEnd.Load() // A page that ends during the read must not be missed.
 		unsent, err := b.findUnsent(ctx, tx)
 		if err != nil { // Only the deadline ends the wait, so that an early return means that the rows were sent.
 			continue
@@ -54,6 +57,21 @@ func (b *bucket) awaitRelay(ctx context.Context, tx transaction) {
 		}
 		tx.rows = unsent
 	}
+}
+
+// awaitNextPoll waits for delay, and returns false if ctx is done first. While this node is relaying a page, it waits for the
+// end of that page instead: earlier reads would find nothing new, and only slow the relay down.
+func awaitNextPoll(ctx context.Context, delay time.Duration, pageEnd *chan struct{}) bool {
+	if pageEnd == nil {
+		return natsio.Sleep(ctx, delay)
+	}
+
+	select {
+	case <-*pageEnd:
+	case <-time.After(maxRowPoll):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
 }
 
 // findUnsent returns the rows of tx that may still be in the outbox. Normally the oldest row answers that, and all callers

@@ -117,3 +117,38 @@ func TestConcurrentCallsShareTheRelay(t *testing.T) {
 		}
 	})
 }
+
+func TestCallsOnTheRelayingNodePollAfterEachPage(t *testing.T) {
+	runWithWorker(t, func(t *testing.T, c *clustertest.Cluster, worker *cluster.Node) {
+		s := openShop(t, worker)
+		s.mustAdd("k", s.send(cluster.Any(), "elects the relay"))
+		c.SetLatency(time.Millisecond)
+		requests := must(worker.Conn().SubscribeSync("$JS.API.>"))
+
+		var callers sync.WaitGroup
+		for i := range 8 {
+			callers.Go(func() {
+				for range 10 {
+					must(0, s.add(fmt.Sprint(i), s.send(cluster.Any(), "paid")))
+				}
+			})
+			time.Sleep(time.Millisecond) // Callers that are in step share their reads anyway.
+		}
+		callers.Wait()
+
+		polls, pages := 0, 0
+		for m, err := requests.NextMsg(0); err == nil; m, err = requests.NextMsg(0) {
+			switch request := string(m.Data); {
+			case !strings.Contains(request, wire.OutboxRowPrefix):
+			case strings.Contains(request, `"seq":1,`):
+				polls++
+			case strings.Contains(request, `"batch"`):
+				pages++
+			}
+		}
+		// The first caller that wakes does not wait for the others to share its read, and a few calls find the relay idle.
+		if limit := 2*pages + pages/2; polls > limit {
+			t.Errorf("the calls have polled %d times for %d pages, want at most %d times", polls, pages, limit)
+		}
+	})
+}

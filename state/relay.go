@@ -39,6 +39,7 @@ type relay struct {
 	store   string
 	failure vitals.OutboxFailure
 	reading atomic.Pointer[vitals.OutboxReading] // nil until the first page
+	pageEnd atomic.Pointer[chan struct{}]        // closed when the current page is done; nil while the relay is idle
 
 	turn        flight.Limiter[struct{}] // guards the remaining fields
 	sweep       *sweep                   // nil after an error
@@ -71,8 +72,10 @@ func (r *relay) drain(ctx, deleting context.Context) error {
 		return err
 	}
 	defer release()
+	defer r.turnPage(nil)
 
 	for hasMore := true; hasMore; {
+		r.turnPage(new(make(chan struct{})))
 		if r.sweep.isOver() {
 			r.sweep, err = r.beginSweep(ctx)
 		}
@@ -87,6 +90,13 @@ func (r *relay) drain(ctx, deleting context.Context) error {
 		}
 	}
 	return r.sweep.refusal
+}
+
+// turnPage wakes the calls that wait for the current page, and replaces its channel.
+func (r *relay) turnPage(next *chan struct{}) {
+	if previous := r.pageEnd.Swap(next); previous != nil {
+		close(*previous)
+	}
 }
 
 // beginSweep also raises the floor, which keeps a crash of NATS from reviving a row that was sent: the server can lose the
