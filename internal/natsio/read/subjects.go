@@ -28,7 +28,7 @@ const (
 	subjectSample = 500
 
 	// The timeout of a reply allows for a link of this many bytes per second, and for the server's sorting.
-	slowLinkRate   = 4 << 20
+	slowLinkRate   = 400 << 10
 	sortPerSubject = 5 * time.Microsecond
 )
 
@@ -123,13 +123,13 @@ func ListSubjects(ctx context.Context, nc *nats.Conn, stream, filter string, siz
 	}
 }
 
-// retrySubjects is readSubjects with a few attempts, each of which gets an allowance on top of the usual timeout.
+// retrySubjects is readSubjects with retries. An attempt gets an allowance on top of the usual timeout.
 func (r reader) retrySubjects(
 	ctx context.Context, filter string, offset int, allowance time.Duration,
 ) (subjects map[string]uint64, total int, err error) {
 	const attempts = 5
 	timeout := natsio.RequestTimeout + allowance
-	ctx, cancel := context.WithTimeout(ctx, attempts*timeout)
+	ctx, cancel := context.WithTimeout(ctx, attempts*natsio.RequestTimeout+allowance)
 	defer cancel()
 
 	err = natsio.Retry(ctx, r.nc, func(ctx context.Context) error {
