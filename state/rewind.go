@@ -32,6 +32,10 @@ func (s *scanner) checkHistory(ctx context.Context) error {
 	return nil
 }
 
+// excuse keeps the time since began from counting as a silence of NATS. Work that is slow every time would otherwise cause a new
+// scan every time, and never finish.
+func (s *scanner) excuse(began time.Time) { s.idle += time.Since(began) }
+
 // mayHaveRestarted reports whether the servers of the bucket may have restarted since the last check.
 func (s *scanner) mayHaveRestarted(ctx context.Context, server string) (bool, error) {
 	switch {
@@ -48,7 +52,7 @@ func (s *scanner) mayHaveRestarted(ctx context.Context, server string) (bool, er
 		return false, err
 	}
 	if info.Config.Replicas <= 1 || info.Cluster == nil || info.Cluster.LeaderSince == nil {
-		// Only a silence hints at the restart of a remote server. A slow caller must not cause a scan after every page.
+		// Only a silence hints at the restart of a remote server.
 		return server != s.server || time.Since(s.checked)-s.idle >= minRebootTime, nil
 	}
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/catga/catga-go/internal/natsio/read"
 )
@@ -127,6 +128,8 @@ func (w *window) fetch(ctx context.Context, names []keyName) ([]read.Message, er
 	for i, name := range names {
 		subjects[i] = w.scanner.subject + name.escaped
 	}
+
+	defer w.scanner.excuse(time.Now())
 	return w.scanner.readSince(ctx, subjects, w.scanner.revision)
 }
 

@@ -56,13 +56,13 @@ func listServerLeaks() []goleak.Option {
 // Mem is a server in this process and in memory, without a listener.
 type Mem struct{ Server *server.Server }
 
-// Memory starts a Mem. It ends with the test and works in a bubble.
-func Memory(t testing.TB) *Mem {
+// Memory starts a Mem, after configure has changed its options. It ends with the test and works in a bubble.
+func Memory(t testing.TB, configure ...func(*server.Options)) *Mem {
 	t.Helper()
 	if !inBubble() {
 		Scenario(t)
 	}
-	s, err := server.NewServer(&server.Options{
+	options := &server.Options{
 		ServerName:         "mem",
 		DontListen:         true,
 		JetStream:          true,
@@ -71,7 +71,12 @@ func Memory(t testing.TB) *Mem {
 		JetStreamMaxStore:  1,
 		NoLog:              true,
 		NoSigs:             true,
-	})
+	}
+	for _, change := range configure {
+		change(options)
+	}
+
+	s, err := server.NewServer(options)
 	if err != nil {
 		t.Fatal("natstest:", err)
 	}
