@@ -24,11 +24,12 @@ import (
 //
 // It first searches for the jobs, and then cancels those that still match, oldest first. Their queued messages leave the
 // queues together. It leaves alone the jobs that are running their undos, the children that do not match f themselves, and
-// the starts that are still in an outbox. Jobs that are started during the call can be missed, and on a busy cluster so can
-// a job that is updated many times a second. To include those, repeat the call until it returns 0.
+// the starts that are still in an outbox. Jobs that are started during the call can be missed. So can a job that is updated
+// many times a second, if the cluster has more than 250,000 jobs or writes them faster than this node can read them.
 //
 // After an error, call it again. If ctx is canceled, the call takes up to 10 s to remove the messages of the jobs that it
-// has canceled so far. Unlike [List], it does not slow down while the cluster is busy.
+// has canceled so far. Unlike [List], it does not slow down while the cluster is busy. Its search can then delay the
+// writes of jobs like [Count].
 //
 // It refuses an empty filter, and one that has a Limit, a Cursor or a MaxWait. [cluster.HTTPStatus] of the error is then 400.
 func CancelAll(ctx context.Context, n *cluster.Node, f Filter) (canceled int, err error) {

@@ -6,14 +6,18 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
 	"github.com/catga/catga-go/internal/core"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/natstest/testbed"
 	"github.com/catga/catga-go/jobs"
 )
 
@@ -286,5 +290,42 @@ func TestCancelAllFindsFewJobsInALongQueue(t *testing.T) {
 			t.Errorf("CancelAll has read %d bytes of a queue of %d, want less than half", got, whole)
 		}
 		wantQueuedFlows(t, n, few*between)
+	})
+}
+
+// The record has moved on whenever the search reads the place that it had a round trip earlier.
+func TestCancelAllFindsAJobThatKeepsChanging(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		ctx := t.Context()
+		server, err := testbed.Start(ctx, testbed.Config{})
+		wantError(t, err, nil)
+		t.Cleanup(server.Close)
+
+		join := func(name string, latency time.Duration) *cluster.Node {
+			link := server.NewLink(name)
+			n, err := cluster.New(natstest.Dial(t, "", nats.InProcessServer(link)), cluster.Config{Cluster: "shop"})
+			wantError(t, err, nil)
+			t.Cleanup(func() { _ = n.Close() })
+			handleFlows(actOnID)(n)
+			wantError(t, n.Join(ctx), nil)
+			link.SetLatency(func() time.Duration { return latency })
+			return n
+		}
+		near, far := join("near", 0), join("far", 25*time.Millisecond)
+		start(t, near, "busy", flow{}, jobs.Label("tenant", "a"), cluster.After(time.Hour))
+
+		changing, stop := context.WithCancel(ctx)
+		var changes sync.WaitGroup
+		defer changes.Wait()
+		defer stop()
+		changes.Go(func() {
+			for i := 0; changing.Err() == nil; i++ {
+				_ = jobs.Signal(changing, near, "busy", fmt.Sprint("s", i), true) // The last one is interrupted.
+				time.Sleep(20 * time.Millisecond)                                 // That is less than a round trip of the other node.
+			}
+		})
+
+		core.Of(far).Operator = scriptedOperator{confirm: stop} // Otherwise, each write of the cancellation would conflict.
+		wantCanceled(t, far, ofTenant("a"), 1)
 	})
 }

@@ -3,6 +3,8 @@ package jobsearch
 import (
 	"context"
 
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -17,6 +19,8 @@ const (
 	minBatch, entriesPerMessage = 128, 40
 	// maxSpread limits the sequences per wanted message, because a batch also transfers those that the index rules out.
 	maxSpread = 6
+	// maxBatchesToEnd ends visitToEnd if the bucket grows faster than the link can carry it.
+	maxBatchesToEnd = 10
 )
 
 // planBatch returns the position of the lowest span that the next batch covers, and the number of sequences in the spans
@@ -72,5 +76,34 @@ func (q *Search) readBatch(ctx context.Context, bottom, wanted int) error {
 		}
 	}
 	q.spans = append(q.spans[:bottom], append(matches, unread...)...)
+	return nil
+}
+
+// visitToEnd calls visit for the matches from the floor up to the end of the bucket, which can lie beyond the start. A record
+// that is replaced meanwhile moves toward that end, so none is missed.
+func (q *Search) visitToEnd(ctx context.Context, visit func(*jobrecord.Record)) error {
+	query := read.Query{Seq: q.floor, NextBySubj: ">", Batch: maxBatch, MaxBytes: maxBatchBytes}
+	for range maxBatchesToEnd {
+		var batch []read.Message
+		err := natsio.Retry(ctx, q.NC, func(ctx context.Context) (err error) {
+			batch, err = read.Page(ctx, q.NC, q.Cluster.Stream(wire.Jobs), query)
+			return err
+		}, natsio.LargeReply())
+		if len(batch) == 0 {
+			return err
+		}
+
+		for _, m := range batch {
+			if j := q.MatchMessage(m); j != nil {
+				visit(j)
+			}
+		}
+
+		last := batch[len(batch)-1]
+		if last.Pending() == 0 && last.Seq >= q.start { // A replica that lags ends before the start.
+			break
+		}
+		query.Seq = last.Seq + 1
+	}
 	return nil
 }

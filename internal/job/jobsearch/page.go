@@ -98,9 +98,12 @@ const maxPasses = 5
 
 // VisitAll calls visit for the matches that were last updated in a period, possibly more than once. A job that is updated
 // during a search moves out of its range, so further passes cover what was written during the previous one.
+//
+// A job that changes faster than a pass eludes them all. The last pass therefore reads forward in batches, unless the query
+// has a Pacer or the bucket is too large for them.
 func (x *Index) VisitAll(ctx context.Context, query Query, since, until time.Time, visit func(*jobrecord.Record)) error {
 	var covered uint64
-	for range maxPasses {
+	for pass := 1; pass <= maxPasses; pass++ {
 		q := x.NewSearch(query)
 		if err := q.SetPage(ctx, Cursor{}, since, until); err != nil || q.start <= covered {
 			return err
@@ -108,6 +111,9 @@ func (x *Index) VisitAll(ctx context.Context, query Query, since, until time.Tim
 		q.floor = max(q.floor, covered+1)
 		covered = q.start
 
+		if pass == maxPasses && q.Pacer == nil && q.entries <= maxBatchedEntries {
+			return q.visitToEnd(ctx, visit)
+		}
 		err := q.Visit(ctx, time.Time{}, func(j *jobrecord.Record) bool {
 			visit(j)
 			return true
