@@ -28,8 +28,9 @@ import (
 // many times a second, if the cluster has more than 250,000 jobs or writes them faster than this node can read them.
 //
 // After an error, call it again. If ctx is canceled, the call takes up to 10 s to remove the messages of the jobs that it
-// has canceled so far. Unlike [List], it does not slow down while the cluster is busy. Its search can then delay the
-// writes of jobs like [Count].
+// has canceled so far. If the deadline of ctx passes, those messages stay queued until a worker discards them.
+//
+// Unlike [List], it does not slow down while the cluster is busy. Its search can then delay the writes of jobs like [Count].
 //
 // It refuses an empty filter, and one that has a Limit, a Cursor or a MaxWait. [cluster.HTTPStatus] of the error is then 400.
 func CancelAll(ctx context.Context, n *cluster.Node, f Filter) (canceled int, err error) {
