@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/setting"
 )
 
@@ -92,7 +93,7 @@ change that would discard stored messages, unless --force is set.`,
 					update = n.Streams().ForceUpdate
 				}
 				s, err := update(c.Context(), args[0], limits)
-				if errors.Is(err, cluster.ErrWouldDiscard) {
+				if errors.Is(err, cluster.ErrWouldDiscard) && !errors.As(err, new(provision.ServerError)) {
 					return fmt.Errorf("%w; add --force to discard them", err)
 				}
 				if err != nil {

@@ -356,7 +356,7 @@ func (s *growingStream) startStep(ctx context.Context, js jetstream.JetStream, i
 
 // postpone delays the next attempt after a failure. Only a refusal makes the delay grow, because an outage ends unannounced.
 func (s *growingStream) postpone(nc *nats.Conn, err error) {
-	isRefusal := errors.Is(err, errNoStorage) || errors.Is(err, errServersTooSmall) || natsio.IsPermanent(err)
+	isRefusal := errors.Is(err, ErrNoStorage) || errors.Is(err, errServersTooSmall) || natsio.IsPermanent(err)
 
 	s.mu.Lock()
 	isFirst := s.backoff == 0
@@ -414,7 +414,7 @@ func (s *growingStream) enlarge(ctx context.Context, js jetstream.JetStream, inf
 			s.logger(js.Conn()).Info("enlarged a stream that was filling up",
 				"stream", s.name, "from", info.Config.MaxBytes, "to", next.size)
 		}
-		if !errors.Is(err, errNoStorage) {
+		if !errors.Is(err, ErrNoStorage) {
 			break
 		}
 	}

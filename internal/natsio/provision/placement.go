@@ -13,6 +13,16 @@ import (
 
 // This file decides what the probes of preflight.go say about the replicas of one stream. It has no clock and does no I/O.
 
+// ServerError refuses a change because of a NATS server, and not because of the stored messages. It wraps
+// [outcome.ErrWouldDiscard], because Force overrules it too.
+type ServerError struct{ Reason error }
+
+// Error returns the text of the reason.
+func (e ServerError) Error() string { return e.Reason.Error() }
+
+// Unwrap returns ErrWouldDiscard and the reason.
+func (e ServerError) Unwrap() []error { return []error{outcome.ErrWouldDiscard, e.Reason} }
+
 // placement is the outcome of probes with a falling number of replicas.
 type placement struct {
 	// servers are those on which NATS has placed the last probe, so they have the storage. It is empty after a refusal.
@@ -45,8 +55,8 @@ func (p placement) judge(have *jetstream.StreamInfo, want jetstream.StreamConfig
 
 	switch {
 	case grows && replicas.OfStream(have).Any(p.mayIgnore):
-		return false, fmt.Errorf("%w: a NATS server of %s is down, and may not have %d bytes for it: start the server, "+
-			"or force the change", outcome.ErrWouldDiscard, want.Name, want.MaxBytes)
+		return false, ServerError{fmt.Errorf("a NATS server of %s is down, and may not have %d bytes for it: start the server, "+
+			"or force the change", want.Name, want.MaxBytes)}
 	case allHaveStorage || !omitsHost:
 		return true, nil
 	case p.refusal == nil || hasOtherReason: // The omitted server may have the storage too.
@@ -54,8 +64,8 @@ func (p placement) judge(have *jetstream.StreamInfo, want jetstream.StreamConfig
 	case grows:
 		return false, explainNoSpace(p.refusal, want)
 	}
-	return false, fmt.Errorf("%w: %w, so a change of %s would cost it its replica: raise its max_file_store, "+
-		"or free its disk and restart it", outcome.ErrWouldDiscard, ErrOverbooked, want.Name)
+	return false, ServerError{fmt.Errorf("%w, so a change of %s would cost it its replica: raise its max_file_store, "+
+		"or free its disk and restart it", ErrOverbooked, want.Name)}
 }
 
 // listServers returns the names of the leader of a stream and of the followers that satisfy a condition.

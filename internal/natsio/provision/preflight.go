@@ -156,9 +156,9 @@ func placeProbe(ctx context.Context, js jetstream.JetStream, probe jetstream.Str
 	return listServers(created.CachedInfo(), func(replicas.Follower) bool { return true }), nil
 }
 
-// errNoStorage means that a smaller size may fit.
-var errNoStorage = errors.New("shrink other streams, or raise the storage limit of the account or of each server")
+// ErrNoStorage means that a smaller size may fit.
+var ErrNoStorage = errors.New("shrink other streams, or raise the storage limit of the account or of each server")
 
 func explainNoSpace(err error, want jetstream.StreamConfig) error {
-	return fmt.Errorf("NATS does not have %d bytes for %s: %w (%w)", want.MaxBytes, want.Name, errNoStorage, err)
+	return fmt.Errorf("NATS does not have %d bytes for %s: %w (%w)", want.MaxBytes, want.Name, ErrNoStorage, err)
 }

@@ -113,7 +113,7 @@ func (a *provisioner) settleSize(ctx context.Context, info *jetstream.StreamInfo
 
 	old := info.Config
 	settled, err := Change{Cluster: a.Cluster, Edit: settle}.Apply(ctx, a.js, info)
-	if errors.Is(err, errNoStorage) && size > old.MaxBytes {
+	if errors.Is(err, ErrNoStorage) && size > old.MaxBytes {
 		return a.settleSize(ctx, info, size/2)
 	}
 	if err == nil && isOurs {
