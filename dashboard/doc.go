@@ -25,6 +25,7 @@ package dashboard
 //   - finding*.go: pure functions that derive totals and findings from a State. finding_codes.go declares each finding with
 //     its check and its causes, and finding_causes.go explains why a backlog waits. format.go formats their texts.
 //   - doctor*.go: presents the findings as health checks, and adds hints.
-//   - web: the static files, which need no build step. Directory checks tests them in a browser, with the cluster of
-//     internal/shop and with recorded responses.
+//   - web: the static files, which need no build step. Every page gets its data from load in store.js, and every action runs
+//     through perform in parts.js. Directory checks tests them in a browser, with the cluster of internal/shop and with
+//     recorded responses.
 //   - prometheus: alert rules and a Grafana dashboard.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -322,7 +323,7 @@ func TestRatesAndHistoryOfBacklogs(t *testing.T) {
 				state, err := i.State(s.t.Context())
 				s.must(err)
 				near := func(what string, got, want, tolerance float64) {
-					if got < want-tolerance || got > want+tolerance {
+					if math.IsNaN(got) || math.Abs(got-want) > tolerance {
 						s.t.Errorf("%s is %v, want %v", what, got, want)
 					}
 				}
@@ -341,12 +342,58 @@ func TestRatesAndHistoryOfBacklogs(t *testing.T) {
 	}
 }
 
-func TestInterpolateGaps(t *testing.T) {
+func TestMarkGaps(t *testing.T) {
 	const step = cluster.HistoryStep
-	points := []cluster.Point{{Done: 1}, {}, {}, {}, {Waiting: 30, Waited: 2 * step}, {}, {Waiting: 10, Waited: 4 * step}, {}, {Done: 1}}
-	if got, want := interpolateGaps(points), (Series{0, 0, 10, 20, 30, 20, 10, 0, 0}); !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+	points := []cluster.Point{
+		{Done: 1},
+		{},
+		{},
+		{Waiting: 4, Keyed: 4},
+		{Waiting: 30, Keyed: 5, Waited: 2 * step},
+		{},
+		{Waiting: 10, Waited: 4 * step},
+		{},
+		{Waiting: 7, Keyed: 7, Waited: step},
+		{Done: 1},
 	}
+	if got, want := fmt.Sprint(markGaps(points)), "[0 0 NaN NaN 30 NaN 10 0 7 0]"; got != want {
+		t.Errorf("markGaps() = %s, want %s", got, want)
+	}
+}
+
+// Ten messages and one with a key arrive per second. The handlers drain them in no time once they are resumed.
+func TestHistoryKeepsThePeakOfAPause(t *testing.T) {
+	natstest.Heavy(t)
+	runScene(t, func(s *scene) {
+		worker := s.Node("mail-1", func(n *cluster.Node) {
+			cluster.Handle(n, func(context.Context, *cluster.Msg[job]) error { return nil })
+		})
+		sendFor := func(seconds int) {
+			for range seconds {
+				s.send(10, cluster.Any())
+				s.send(1, cluster.Key("k"))
+				s.wait(time.Second)
+			}
+		}
+		wantPeaks := func(when string, least, most float64) {
+			h, err := Inspect(s.sender).History(s.t.Context(), "")
+			s.must(err)
+			k := h.Kinds["job"]
+			waiting, arriving := slices.DeleteFunc(k.Waiting, math.IsNaN), slices.DeleteFunc(k.ArrivingPerS, math.IsNaN)
+			if peak := slices.Max(waiting); peak < least || peak > most || slices.Max(arriving) > 22 { // A sample can be off by a step.
+				s.t.Errorf("%s: got the backlogs %v and the arrivals %v, want a peak of %v to %v and about 11 per second",
+					when, waiting, arriving, least, most)
+			}
+		}
+
+		sendFor(10)
+		s.must(worker.Pause("job"))
+		sendFor(43)
+		wantPeaks("during the pause", 400, 473)
+		s.must(worker.Resume("job"))
+		sendFor(15)
+		wantPeaks("after the pause", 440, 473)
+	})
 }
 
 // The oldest message of a backlog that never drains is younger than the backlog.

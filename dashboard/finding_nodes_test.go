@@ -76,6 +76,51 @@ func TestSilentLastNodeIsNotUp(t *testing.T) {
 	})
 }
 
+func TestBacklogOfASilentLastNodeIsNotBlamedOnItsSlots(t *testing.T) {
+	runScene(t, func(s *scene) {
+		worker := s.handle("mail-1")
+		nc, err := cluster.Dial(s.t.Context(), "", nats.InProcessServer(s.sender.Conn().Opts.InProcessServer))
+		s.must(errors.Join(err, s.sender.Leave(s.t.Context())))
+		defer nc.Close()
+		s.sender, err = cluster.New(nc, cluster.Config{Cluster: worker.Cluster()})
+		s.must(err)
+		defer func() { _ = s.sender.Close() }()
+		s.must(s.sender.Observe(s.t.Context()))
+		s.Kill("mail-1")
+		s.send(100, cluster.Any())
+
+		var state *State
+		inspector := Inspect(s.sender)
+		for range 2 {
+			s.wait(15 * time.Second)
+			state, err = inspector.State(s.t.Context())
+			s.must(err)
+		}
+		state.Complete(0)
+		s.wantText(listEntries(state), "no_nodes", "kind_behind")
+		for _, f := range state.Findings {
+			isBlamedOnSlots := f.Code == codeKindBehind && f.Cause != "no-handler"
+			if isBlamedOnSlots || state.Time.Sub(f.Since) < 15*time.Second {
+				s.t.Errorf("got %+v at %v, want an age of 15 s or more, and no cause but no-handler", f, state.Time)
+			}
+		}
+	})
+}
+
+func TestDemoKeepsItsDeadNodes(t *testing.T) {
+	runScene(t, func(s *scene) {
+		s.handle("mail-1")
+		s.Kill("mail-1")
+		s.wait(recentPeriod + time.Minute)
+		client{s.t, Handler(s.sender, Config{Demo: idleDemo{}})}.want(200, "GET state", `"mail-1":{"state":"offline"`)
+	})
+}
+
+// idleDemo has an empty ledger, and supports no action.
+type idleDemo struct{ Demo }
+
+func (idleDemo) Ledger(context.Context) Ledger { return Ledger{} }
+
 func TestUnreadyNodeIsAFindingAfterItsWarmUp(t *testing.T) {
 	runScene(t, func(s *scene) {
 		var isReady atomic.Bool

@@ -19,8 +19,9 @@ import (
 type Server struct {
 	// Name is the server's name, or its peer ID if it has been down since the other servers started.
 	Name string `json:"name"`
-	// State is up, lagging, stalled or down. A stalled server is running but has stopped replicating, usually because
+	// State is up, lagging, stalled, down or unknown. A stalled server is running but has stopped replicating, usually because
 	// its disk is full or hangs. Without the permission to publish to $SYS.REQ.ACCOUNT.PING.STATZ, it can appear to be down.
+	// While the streams cannot be read, no server counts as up, and Leads and Current are 0.
 	State string `json:"state"`
 	// Version is the version of nats-server. It is empty if the server is down, and needs the same permission.
 	Version       string `json:"version,omitempty"`
@@ -30,6 +31,8 @@ type Server struct {
 	Bytes         int64  `json:"bytes"`          // the size of those streams
 	ReservedBytes int64  `json:"reserved_bytes"` // the sum of their size limits
 }
+
+const serverUnknown replicas.ServerState = "unknown"
 
 // recommendedReplicas is the smallest number of replicas that survives the failure of a server.
 const recommendedReplicas = 3
@@ -43,8 +46,12 @@ func (i *Inspector) addServers(s *State) {
 	s.ToleratedFailures = r.Tolerates
 	degradedSince := s.Time
 	for _, one := range r.Servers {
+		state := one.State
+		if s.evidence.all().FailingServers[one.Name] != "" { // Its own process knows that before the other servers do.
+			state = replicas.Stalled
+		}
 		s.Servers = append(s.Servers, Server{
-			Name: one.Name, State: string(one.State), Version: one.Version,
+			Name: one.Name, State: string(state), Version: one.Version,
 			Leads: one.Leads, Replicas: one.Replicas, Current: one.Current, Bytes: one.Bytes, ReservedBytes: one.Reserved,
 		})
 		since := i.trackCondition("server "+one.Name, one.State != replicas.Up, i.outlook.at.Add(-one.Silence))
@@ -54,6 +61,25 @@ func (i *Inspector) addServers(s *State) {
 	underreplicated, _ := findUnderreplicated(r)
 	i.trackCondition("degraded", len(describeDegraded(r)) > 0, degradedSince)
 	i.trackCondition("underreplicated", len(underreplicated) > 0, s.Time)
+}
+
+// forgetServerHealth replaces what a stale state says about the health of its servers with what an outage proves. The outage
+// may be nil.
+func forgetServerHealth(s *State, outage *capacity.Outage) {
+	s.ToleratedFailures = 0
+	for n, one := range s.Servers {
+		state := serverUnknown
+		switch {
+		case outage == nil:
+		case slices.Contains(outage.Missing, one.Name):
+			state = replicas.Down
+		case outage.Server == one.Name:
+			state = replicas.Stalled
+		}
+		s.Servers[n] = Server{
+			Name: one.Name, State: string(state), Replicas: one.Replicas, Bytes: one.Bytes, ReservedBytes: one.ReservedBytes,
+		}
+	}
 }
 
 // serverFindings reports the servers that are not healthy.

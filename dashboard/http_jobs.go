@@ -221,7 +221,11 @@ func (h *handler) signalJob(r *http.Request) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := jsonshape.Check(q.Value, detail.Shapes[q.Name]); err != nil {
+		shape := detail.Shapes[q.Name]
+		if string(q.Value) == "null" && shape != "" && shape != "{}" { // It would arrive as a zero value, such as false.
+			return nil, badRequest("The signal was not sent: the value must not be null.")
+		}
+		if err := jsonshape.Check(q.Value, shape); err != nil {
 			return nil, badRequest("The signal was not sent: %.500v.", err)
 		}
 	}

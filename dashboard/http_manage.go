@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/jobs"
 )
 
@@ -50,8 +51,8 @@ func (h *handler) addManagementRoutes(add func(pattern string, need Action, f ro
 	handle("GET dead/{seq}", Read, h.serveDeadLetter)
 	handle("GET paused", Read, h.servePausedKinds)
 	handle("GET groups", Read, h.serveSubscriptions)
-	handle("POST groups/rewind", Seek, h.seekGroup("beginning", (*cluster.Node).RewindGroup))
-	handle("POST groups/skip", Seek, h.seekGroup("end", (*cluster.Node).SkipGroup))
+	handle("POST groups/rewind", Seek, h.seekGroup("beginning", (*cluster.Node).RewindGroup, h.hasNothingToRepeat))
+	handle("POST groups/skip", Seek, h.seekGroup("end", (*cluster.Node).SkipGroup, h.hasNothingToSkip))
 	handle("GET schedules", Read, h.serveSchedules)
 	handle("POST schedules/trigger", Run, h.applyToSchedule((*cluster.Node).TriggerSchedule))
 	handle("POST schedules/pause", Pause, h.applyToSchedule((*cluster.Node).PauseSchedule))
@@ -76,6 +77,10 @@ func (i *Inspector) explainError(err error) error {
 	}
 	status, code := cluster.HTTPStatus(err), ""
 	switch {
+	case errors.As(err, new(provision.ServerError)):
+		status, code = http.StatusConflict, "server_unfit"
+	case errors.Is(err, provision.ErrNoStorage):
+		status, code = http.StatusConflict, "no_storage"
 	case errors.Is(err, cluster.ErrWouldDiscard):
 		code = "would_discard"
 	case errors.Is(err, cluster.ErrUnconfirmed):

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/jobs"
 )
@@ -359,7 +361,9 @@ func TestGroupsAreSkippedAndRewound(t *testing.T) {
 		c.want(200, `POST kinds/billing.on.order.paid/pause {"persistent":true}`)
 		must(t, n.Publish(t.Context(), paid{1}), n.Publish(t.Context(), paid{2}))
 		c.await("GET groups", `"group":"billing"`, `"lag":2`, `"oldest":"`, `"expires":"`)
-		c.want(200, `POST groups/skip {"group":"billing","subscriptions":["billing.on.order.paid"],"to":"end"}`)
+		c.want(200, `POST groups/skip {"group":"billing","to":"1990-01-01T00:00:00Z"}`, `"unchanged":true`)
+		c.want(200, `POST groups/rewind {"group":"billing","to":"2100-01-01T00:00:00Z"}`, `"unchanged":true`)
+		c.want(200, `POST groups/skip {"group":"billing","subscriptions":["billing.on.order.paid"],"to":"end"}`, "{}")
 		c.await("GET groups", `"lag":0`)
 		if handled.Load() != 0 {
 			t.Errorf("a paused group handled %d events", handled.Load())
@@ -384,6 +388,10 @@ func TestScheduleIsTriggered(t *testing.T) {
 		c.want(200, `POST schedules/trigger {"name":"yearly"}`)
 		natstest.Eventually(t, "the schedule has run", func() bool { return len(ran) == 1 })
 		c.await("GET owners", `"last":"`)
+		if s := fetch[Owners](c, "GET owners").Schedules[0]; !s.Finished.IsZero() {
+			t.Errorf("Finished = %v, want none, because only the kind is known to have succeeded", s.Finished)
+		}
+		c.want(200, "GET owners/key/-?key=..", `"key":".."`)
 	})
 }
 
@@ -401,10 +409,32 @@ func TestStreamLimitsAreChanged(t *testing.T) {
 		for range 3 {
 			must(t, n.Send(t.Context(), cluster.Any(), job{strings.Repeat("x", 500_000)}))
 		}
-		c.want(409, `POST streams/work {"max_bytes":1048576}`, "would_discard")
+		c.want(409, `POST streams/work {"max_bytes":1048576}`, "would_discard", ": work holds 1.5 MiB and needs a limit of at least 1.6 MiB")
+		c.want(409, `POST streams/work {"max_bytes":989560464998400}`, "no_storage", "900 TiB for work")
 		const forced = `POST streams/work {"max_bytes":1048576,"force":true}`
 		client{t, Handler(n, Config{Authorize: allowAll, Enable: []Action{Configure}})}.want(403, forced, "discard")
 		c.want(200, forced, `"max_bytes":1048576`)
+	})
+}
+
+func TestServerThatIsDownIsNoReasonToDeleteMessages(t *testing.T) {
+	err := new(Inspector).explainError(fmt.Errorf("cluster: update stream: %w", provision.ServerError{Reason: errors.New("it is down")}))
+	if p, _ := errors.AsType[*Problem](err); *p != (Problem{409, "server_unfit", "The request failed: it is down."}) {
+		t.Errorf("got %+v, want status 409 and the code server_unfit", *p)
+	}
+}
+
+func TestDelayedEventCanOnlyBeDropped(t *testing.T) {
+	clustertest.FakeTime(t, func(t *testing.T) {
+		n := startNode(t, func(n *cluster.Node) { cluster.Handle(n, work) })
+		must(t, n.Publish(t.Context(), paid{1}, cluster.After(time.Hour)), n.Send(t.Context(), cluster.Any(), job{}, cluster.After(time.Hour)))
+		got := map[string]bool{}
+		for _, m := range fetch[struct{ Messages []queuedMessage }](operatorOf(t, n), "GET queued").Messages {
+			got[m.Kind] = m.DropOnly
+		}
+		if want := map[string]bool{"order.paid": true, "job": false}; !maps.Equal(got, want) {
+			t.Errorf("drop_only is %v, want %v", got, want)
+		}
 	})
 }
 

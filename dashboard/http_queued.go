@@ -29,6 +29,7 @@ type queuedMessage struct {
 	Due         time.Time           `json:"due,omitzero"`
 	ContentType string              `json:"content_type,omitempty"`
 	Size        int                 `json:"size"`
+	DropOnly    bool                `json:"drop_only,omitempty"`
 
 	// These fields require Bodies.
 	ID        string            `json:"id,omitempty"`
@@ -42,7 +43,7 @@ type queuedMessage struct {
 func queuedMessageOf(m cluster.QueuedMessage, bodies bool) queuedMessage {
 	out := queuedMessage{
 		Ref: m.Ref, State: m.State, Kind: m.Kind, Group: m.Group, Node: m.Node, From: m.From, Failures: m.Failures,
-		Sent: m.Sent.UTC(), Due: m.Due.UTC(), ContentType: m.Message.ContentType, Size: len(m.Message.Data),
+		Sent: m.Sent.UTC(), Due: m.Due.UTC(), ContentType: m.Message.ContentType, Size: len(m.Message.Data), DropOnly: m.DropOnly,
 	}
 	if bodies {
 		out.ID, out.Key, out.Lane, out.Header = m.ID, m.Key, m.Lane, flattenHeader(m.Header)

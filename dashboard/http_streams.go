@@ -1,11 +1,17 @@
 package dashboard
 
 import (
+	"errors"
+	"fmt"
 	"math"
 	"net/http"
+	"regexp"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // streamLimits is [cluster.StreamLimits] in the units of the API.
@@ -65,5 +71,32 @@ func (h *handler) updateStream(r *http.Request) (any, error) {
 	s, err := update(r.Context(), r.PathValue("name"), cluster.StreamLimits{
 		MaxBytes: q.MaxBytes, MaxAge: time.Duration(max(q.MaxAgeMS, -1)) * time.Millisecond, MaxPerSubject: q.MaxPerSubject,
 	})
+	if p, ok := errors.AsType[*Problem](h.inspector.explainError(err)); ok {
+		return nil, &Problem{p.Status, p.Code, rewordRefusal(p.Message, wire.Cluster(h.inspector.node.Cluster()))}
+	}
 	return streamOf(s), err
+}
+
+var (
+	rawSize    = regexp.MustCompile(`\b\d{4,} bytes\b`)
+	identifier = regexp.MustCompile(`[\w-]+`)
+)
+
+// rewordRefusal gives the sizes and the streams in an error the units and the names that the Streams page uses.
+func rewordRefusal(text string, names wire.Cluster) string {
+	text = rawSize.ReplaceAllStringFunc(text, func(raw string) string {
+		size, _ := strconv.ParseFloat(strings.TrimSuffix(raw, " bytes"), 64) // The pattern matches only digits.
+		units := []string{"B", "KiB", "MiB", "GiB", "TiB"}
+		for size >= 1024 && len(units) > 1 {
+			size /= 1024
+			units = units[1:]
+		}
+		return fmt.Sprint(math.Ceil(size*10)/10, " ", units[0]) // A minimum that was rounded down would be refused again.
+	})
+	return identifier.ReplaceAllStringFunc(text, func(name string) string {
+		if s, _ := names.LookupStream(name); s.Name == name {
+			return s.Short
+		}
+		return name
+	})
 }

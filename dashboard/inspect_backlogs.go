@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"context"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -13,8 +14,8 @@ import (
 )
 
 // A node learns the backlog of a work queue or a subscription from the messages that it receives, so its history has a
-// gap while the kind is paused, has no handler, or has only busy ones. This file closes such gaps on demand, so that idle
-// nodes need not poll.
+// gap while the kind is paused, has no handler, or has only busy ones. This file counts the present gap in the stream on
+// demand, so that idle nodes need not poll. The messages of an earlier gap are gone, so it stays a gap.
 
 const (
 	// baselineSteps is how many complete history steps the first rates of an Inspector cover.
@@ -30,13 +31,17 @@ func mergeBacklogs(history map[string]map[string][]cluster.Point, kind string) [
 	for _, kinds := range history {
 		for s, p := range kinds[kind][:min(len(kinds[kind]), len(merged))] {
 			m := &merged[s] // Each node reports the backlog of the whole cluster.
-			m.Done, m.Waiting, m.Waited = m.Done+p.Done, max(m.Waiting, p.Waiting), max(m.Waited, p.Waited)
+			m.Done += p.Done
+			m.Waiting = max(m.Waiting, p.Waiting)
+			m.Keyed = max(m.Keyed, p.Keyed)
+			m.Waited = max(m.Waited, p.Waited)
 		}
 	}
 	return merged
 }
 
-func isGap(p cluster.Point) bool { return p.Done == 0 && p.Waiting == 0 }
+// isGap reports whether a step has no sample of the work queue or the subscription.
+func isGap(p cluster.Point) bool { return p.Done == 0 && p.Waiting == p.Keyed }
 
 // endOfStep returns when a step of a history ends, given the time at which the history was read.
 func endOfStep(step int, now time.Time) time.Time {
@@ -112,46 +117,60 @@ func (i *Inspector) addBacklogs(ctx context.Context, h *History, history map[str
 	for name, series := range h.Kinds {
 		k, points := s.Kinds[name], mergeBacklogs(history, name)
 		waited := time.Duration(k.OldestMS) * time.Millisecond
-		if k.Waiting > 0 {
-			points[steps] = cluster.Point{Waiting: uint64(k.Waiting), Waited: waited}
+		waiting := uint64(k.Waiting)
+		present := cluster.Point{Waiting: waiting, Keyed: min(projectKeyed(points), waiting), Waited: waited}
+		if waiting > 0 {
+			points[steps] = present
 		}
-		copy(series.Waiting, interpolateGaps(points))
+		copy(series.Waiting, markGaps(points))
+
 		gap := steps
 		for gap > 0 && isGap(points[gap-1]) && endOfStep(gap-1, h.End).After(s.Time.Add(-waited)) {
 			gap--
 		}
-		if k.Waiting == 0 || steps-gap <= baselineSteps || counted == maxCountedKinds {
+		if isGap(present) || gap == steps || counted == maxCountedKinds {
 			continue
 		}
 		counted++
-		counting.Go(func() { i.countStalledBacklog(ctx, s, name, series.Waiting[gap:], endOfStep(gap, h.End)) })
+		counting.Go(func() {
+			copy(series.Waiting[gap:], i.countStalledBacklog(ctx, s, name, points[gap:], endOfStep(gap, h.End)))
+		})
 	}
 }
 
-// interpolateGaps returns the backlog in each step. A gap is filled linearly as far as the message after it had waited.
-func interpolateGaps(points []cluster.Point) Series {
-	waiting, previous := make(Series, len(points)), -1
+// projectKeyed returns how many keyed messages may be waiting now, if they have kept growing since their latest sample.
+func projectKeyed(points []cluster.Point) uint64 {
+	last := len(points) - 1
+	if points[last].Keyed == 0 { // The sample of the current step may not be due yet.
+		last--
+	}
+	latest, before := points[last].Keyed, points[last-1].Keyed
+	return 2*latest - min(before, latest)
+}
+
+// markGaps returns the backlog in each step. It is NaN in a gap through which a later message has waited.
+func markGaps(points []cluster.Point) Series {
+	waiting := make(Series, len(points))
 	for s, p := range points {
-		if isGap(p) {
+		waiting[s] = float64(p.Waiting)
+		if p.Waiting == p.Keyed {
 			continue
 		}
-		waiting[s] = float64(p.Waiting)
-		from, base := s-1-int(p.Waited/cluster.HistoryStep), 0.0
-		if previous >= max(from, 0) {
-			from, base = previous, waiting[previous]
+
+		first := max(s-int(p.Waited/cluster.HistoryStep), 0)
+		for gap := s - 1; gap >= first && isGap(points[gap]); gap-- {
+			waiting[gap] = math.NaN()
 		}
-		for gap := max(from+1, 0); gap < s; gap++ {
-			waiting[gap] = base + (waiting[s]-base)*float64(gap-from)/float64(s-from)
-		}
-		previous = s
 	}
 	return waiting
 }
 
-// countStalledBacklog replaces the estimates for the latest steps, in which no message started. The backlog at the end
-// of such a step is the present one without the messages that arrived later. The estimates stay if counting fails.
-func (i *Inspector) countStalledBacklog(ctx context.Context, s *State, kind string, series Series, firstEnd time.Time) {
-	counted := make(Series, len(series))
+// countStalledBacklog returns the backlog in the latest steps, in which no message started, or nil if counting fails. The last
+// of the points is the present. The queue at the end of a step is the present one without the messages that arrived later.
+func (i *Inspector) countStalledBacklog(ctx context.Context, s *State, kind string, points []cluster.Point, firstEnd time.Time) Series {
+	present := points[len(points)-1]
+	queued := int(present.Waiting - present.Keyed)
+	counted := make(Series, len(points)-1)
 	var arrived int
 	var next time.Time
 	for step := range counted {
@@ -159,12 +178,12 @@ func (i *Inspector) countStalledBacklog(ctx context.Context, s *State, kind stri
 		if step == 0 || arrived > 0 && next.Before(end) {
 			var ok bool
 			if arrived, next, ok = i.countArrivals(ctx, kind, s.evidence.of(kind).subscription, end); !ok {
-				return
+				return nil
 			}
 		}
-		counted[step] = float64(max(s.Kinds[kind].Waiting-arrived, 0))
+		counted[step] = float64(points[step].Keyed) + float64(max(queued-arrived, 0))
 	}
-	copy(series, counted)
+	return counted
 }
 
 // countArrivals returns how many messages in the work queue or the subscription of a kind were stored since a time, and

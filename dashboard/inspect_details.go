@@ -175,6 +175,8 @@ func (i *Inspector) History(ctx context.Context, service string) (*History, erro
 			grown := k.Waiting[s]
 			if s > 0 {
 				grown -= k.Waiting[s-1]
+			} else if grown > 0 {
+				grown = math.NaN() // The backlog may be older than the history.
 			}
 			k.ArrivingPerS[s] = max(k.PerS[s]+grown/cluster.HistoryStep.Seconds(), 0)
 		}
@@ -206,10 +208,16 @@ func (k KindHistory) blankBefore(since, end time.Time) {
 
 // Pause pauses a kind on the given nodes, or on all nodes if the list is empty. See [cluster.Node.PauseOn].
 func (i *Inspector) Pause(ctx context.Context, kind string, nodes []string) error {
+	if err := i.checkConnected(); err != nil { // The request would take effect whenever the outage ends.
+		return err
+	}
 	return i.toProblem(i.node.PauseOn(ctx, kind, nodes...))
 }
 
 // Resume resumes a kind on the given nodes, or on all nodes if the list is empty. See [cluster.Node.ResumeOn].
 func (i *Inspector) Resume(ctx context.Context, kind string, nodes []string) error {
+	if err := i.checkConnected(); err != nil {
+		return err
+	}
 	return i.toProblem(i.node.ResumeOn(ctx, kind, nodes...))
 }

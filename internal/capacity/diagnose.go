@@ -55,7 +55,11 @@ func Diagnose(ctx context.Context, nc *nats.Conn, cluster string) *Outage {
 		return nil
 	}
 	d.needsOperator = needsOperator
-	return d.judge()
+	outage := d.judge()
+	if outage != nil {
+		outage.Missing = d.listMissing(d.listKnown())
+	}
+	return outage
 }
 
 // diagnosis collects symptoms from concurrent requests. A request that fails adds none.

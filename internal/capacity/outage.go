@@ -22,7 +22,8 @@ const (
 // Outage says why the state of a cluster cannot be read. Its texts are those of a finding.
 type Outage struct {
 	Code, Title, Detail, Fix string
-	Server                   string // set with ServerStalled
+	Server                   string   // set with ServerStalled
+	Missing                  []string // the servers that do not respond
 }
 
 // Error returns the title and the detail.
@@ -49,12 +50,18 @@ func (s symptoms) listMissing(servers map[string]bool) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(servers)), func(name string) bool { return s.running[name] })
 }
 
-// judge returns nil if the symptoms explain nothing, as during an election.
-func (s symptoms) judge() *Outage {
+// listKnown returns the servers that respond or have a replica.
+func (s symptoms) listKnown() map[string]bool {
 	all := maps.Clone(s.running)
 	for _, group := range s.groups {
 		maps.Copy(all, group)
 	}
+	return all
+}
+
+// judge returns nil if the symptoms explain nothing, as during an election.
+func (s symptoms) judge() *Outage {
+	all := s.listKnown()
 	missing := s.listMissing(all)
 	switch {
 	case len(s.stopped) > 0:

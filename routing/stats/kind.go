@@ -27,6 +27,7 @@ type Point struct {
 	Done    uint64        `json:",omitzero"` // Handler runs that finished.
 	Failed  uint64        `json:",omitzero"` // Those that failed.
 	Waiting uint64        `json:",omitzero"` // The cluster's backlog: keyed messages, and the work queue behind the last message received.
+	Keyed   uint64        `json:",omitzero"` // The part of Waiting that has a key or a lane, which is counted even if no message starts.
 	Waited  time.Duration `json:",omitzero"` // How long that message or the oldest keyed one waited, whichever is longer.
 
 	JobsDone     uint64 `json:",omitzero"` // Jobs that returned a result.

@@ -45,6 +45,8 @@ type QueuedMessage struct {
 	Due      time.Time   // when its delay or backoff ends; zero if it is ready
 	Message  Raw         // encoded body; the Name of an event is its own kind, or its subject in a foreign stream
 	Header   nats.Header // headers that its sender has set
+	// DropOnly reports that DeadLetter refuses the message, because it has several recipients, as a delayed event does.
+	DropOnly bool
 }
 
 // QueuedFilter selects the queued messages that match all of its non-zero fields.

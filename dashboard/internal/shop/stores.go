@@ -21,7 +21,7 @@ func seedStores(ctx context.Context, n *cluster.Node) error {
 	for user := range 121 {
 		ttl := 2 * time.Hour
 		if user == 0 {
-			ttl = time.Millisecond
+			ttl = 10 * time.Millisecond
 		}
 
 		_, err := sessions.Update(ctx, fmt.Sprintf("user.%03d", user), func(s *session) error {

@@ -27,12 +27,10 @@ type Run struct {
 
 // Runs describes the current and the recent runs of a kind on one node. Nodes exchange it as JSON.
 type Runs struct {
-	Oldest       time.Duration `json:",omitzero"` // the age of the oldest running handler
-	Overdue      int           `json:",omitzero"` // the handlers that have exceeded their time limit by 20 s
-	OverdueFor   time.Duration `json:",omitzero"` // by how much the worst one has
-	SinceSuccess time.Duration `json:",omitzero"` // since a run has last succeeded, if HasSucceeded is set
-	HasSucceeded bool          `json:",omitzero"`
-	Recent       Recent        `json:",omitzero"`
+	Oldest     time.Duration `json:",omitzero"` // the age of the oldest running handler
+	Overdue    int           `json:",omitzero"` // the handlers that have exceeded their time limit by 20 s
+	OverdueFor time.Duration `json:",omitzero"` // by how much the worst one has
+	Recent     Recent        `json:",omitzero"`
 }
 
 // Recent describes the runs that have ended in the last 30 to 40 s.
@@ -47,9 +45,8 @@ func (r Recent) FailedShare() float64 { return float64(r.Failed) / float64(max(r
 
 // runTracker lists the running handlers, and counts those that have ended by period.
 type runTracker struct {
-	newest      *Run
-	lastSuccess time.Time
-	periods     [recentPeriods]struct {
+	newest  *Run
+	periods [recentPeriods]struct {
 		number int64
 		Recent
 	}
@@ -100,9 +97,6 @@ func (t *runTracker) report(now time.Time) (r Runs) {
 			r.Overdue++
 			r.OverdueFor = max(r.OverdueFor, late)
 		}
-	}
-	if r.HasSucceeded = !t.lastSuccess.IsZero(); r.HasSucceeded {
-		r.SinceSuccess = now.Sub(t.lastSuccess)
 	}
 	active := 0
 	for _, p := range &t.periods {

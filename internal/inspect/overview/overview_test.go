@@ -56,6 +56,8 @@ func TestHistoryIncludesKeyedBacklog(t *testing.T) {
 	want := map[string]map[string][]stats.Point{
 		"a": {"k": series(125, time.Hour)}, "b": {"unhandled": series(3, time.Minute)},
 	}
+	want["a"]["k"][7].Keyed = 120
+	want["b"]["unhandled"][7].Keyed = 3
 	if !reflect.DeepEqual(history, want) {
 		t.Errorf("the history is %v", history)
 	}

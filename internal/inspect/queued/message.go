@@ -55,7 +55,7 @@ func (m Message) Describe() stats.QueuedMessage {
 	}
 	return stats.QueuedMessage{
 		Ref: m.Ref, State: m.State, Kind: m.Kind, Group: m.Group, ID: m.ID, Key: m.Key, Lane: m.Lane, Node: m.Node,
-		From: m.From, Failures: m.Failures, Sent: m.Sent, Due: m.Due, Header: user,
+		From: m.From, Failures: m.Failures, Sent: m.Sent, Due: m.Due, Header: user, DropOnly: !m.hasOneHandler(),
 		Message: stats.Raw{Name: name, ContentType: m.Header.Get(headers.ContentType), Data: m.Data},
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/catga/catga-go/internal/inspect/vitals"
 	"github.com/catga/catga-go/routing"
 )
 
@@ -24,8 +23,8 @@ type Description struct {
 	Updated    time.Time `json:"updated,omitzero"`
 }
 
-// Describe returns the JSON form of schedules. If one does not record Finished, that is the latest success of its kind.
-func Describe(schedules []routing.Schedule, symptoms vitals.Symptoms, now time.Time) []Description {
+// Describe returns the JSON form of schedules.
+func Describe(schedules []routing.Schedule) []Description {
 	all := make([]Description, len(schedules))
 	for i, s := range schedules {
 		all[i] = Description{
@@ -34,12 +33,6 @@ func Describe(schedules []routing.Schedule, symptoms vitals.Symptoms, now time.T
 		}
 		if s.To != nil {
 			all[i].To = fmt.Sprint(s.To)
-		}
-
-		// The successes during a pause are those of other senders.
-		isRunning := !s.Last.IsZero() && !s.Paused
-		if w := symptoms.Work[s.Message.Name]; w.HasSucceeded && isRunning && !s.SkipIfBusy {
-			all[i].Finished = now.Add(-w.SinceSuccess).UTC()
 		}
 	}
 	return all

@@ -59,9 +59,6 @@ type Work struct {
 	Overdue    int           // the handlers that run long after their time limit
 	OverdueFor time.Duration // by how much the worst one has exceeded it
 	Nodes      []string      // where they run
-	// SinceSuccess is the time since a handler last returned without an error, if HasSucceeded is set.
-	SinceSuccess time.Duration
-	HasSucceeded bool
 }
 
 // Aspect is a respect in which a node can differ from its peers.
@@ -116,9 +113,6 @@ func (w Work) plus(node string, r meter.Runs) Work {
 		w.Overdue += r.Overdue
 		w.OverdueFor = max(w.OverdueFor, r.OverdueFor)
 		w.Nodes = append(w.Nodes, node)
-	}
-	if r.HasSucceeded && (!w.HasSucceeded || r.SinceSuccess < w.SinceSuccess) {
-		w.SinceSuccess, w.HasSucceeded = r.SinceSuccess, true
 	}
 	return w
 }
