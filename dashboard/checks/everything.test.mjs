@@ -48,7 +48,7 @@ test("a cluster that uses every feature", async t => {
     await Promise.all([servers[2].stop(), third.stop()]);
     await visit("#/");
     await page.until(() => {
-      const findings = [...document.querySelectorAll(".finding")]; // The symptoms of the backlogs may come first.
+      const findings = [...document.querySelectorAll(".finding")];
       const cause = findings.findIndex(f => f.matches(":not(.effect)") && f.textContent.includes("NATS server nats-3 is down"));
       const effects = findings.slice(cause + 1, cause + 3);
       return cause >= 0 && effects.every(e => e.matches(".effect")) && effects.some(e => e.textContent.includes("shop-3 "));
@@ -63,8 +63,11 @@ test("a cluster that uses every feature", async t => {
   await t.test("a lost quorum is named", async () => {
     await servers[1].stop();
     await visit("#/");
-    await shows("NATS has lost its quorum", ".findings");
+    await shows("NATS has lost its quorum", ".finding");
     await picture("quorum");
+    await visit("#/servers");
+    await page.until(() => [...document.querySelectorAll(".servers td.status")].map(e => e.textContent).join() === "unknown,down,down");
+    await picture("quorum-servers");
     await visit("#/doctor");
     await shows("an empty directory");
     await walk(Object.fromEntries(linked.map(hash => [hash, ""])));

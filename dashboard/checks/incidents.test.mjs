@@ -43,7 +43,7 @@ test("incidents of jobs and events are found and repaired", async t => {
     await picture("incidents");
     await follow("The jobs of delivery are failing", "undone and 0 done", `"delivery-`);
     await charted("failed");
-    await page.click("a.finding[href]");
+    await page.click("a.finding[href^='#/jobs/']");
     await shows("delivery-", "h1");
     await shows("the carrier is down");
     await follow("The jobs of delivery are failing");

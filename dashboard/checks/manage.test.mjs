@@ -216,7 +216,7 @@ test("an operator's tasks", async t => {
     for (const [hash, text] of [
       ["#/jobs", "report.export"], ["#/queued", "webhook.deliver"], ["#/work/webhook.deliver", "Largest lanes"],
       ["#/work/account.sync", "1 attempt"], ["#/groups", "billing"], ["#/groups/billing", "Stuck events"],
-      ["#/schedules", "nightly"], ["#/streams", "work queues"],
+      ["#/schedules", "hidden"], ["#/streams", "work queues"],
     ]) {
       await viewer.evaluate(h => { location.hash = h; }, hash);
       await viewer.until(s => document.querySelector("main").textContent.includes(s), text);

@@ -28,6 +28,7 @@ test("the demo: kill, hang and start nodes, and lose nothing", async t => {
   assert.ok(Math.abs(moved - again) <= 16, `${moved} messages moved, and ${again} have run again`);
 
   await press(page, "Start n2");
+  await press(page, "Start n2"); // a double click
   await page.until(fine);
   const crash = (await page.texts(".events li")).find(e => e.includes("crashed"));
   assert.match(crash, /^n2 crashed or was disconnected, detected after [\d.]+ m?s; \d+ messages? failed over to n\d/);
@@ -68,7 +69,7 @@ test("a cluster of processes", async t => {
     await page.until(() => document.querySelector("dialog[open]"));
     assert.equal(await page.text("dialog h2"), "Replay 3 messages?");
     await type("Tab", "Enter");
-    await page.until(() => document.querySelector("[role=status]")?.textContent === "3 messages replayed. 3 failed again.");
+    await page.until(() => document.querySelector(".notices [role=status]")?.textContent === "3 messages replayed. 3 failed again.");
     await page.until(() => [...document.querySelectorAll(".letters nav a")].some(a => /^order\.place3the bank/.test(a.textContent)));
     await page.until(() => /Error\s*the bank answered 502/.test(document.querySelector(".letter")?.textContent));
   });
@@ -135,11 +136,22 @@ test("a cluster of processes", async t => {
     await page.until(() => document.querySelector(".seen").textContent.startsWith("NATS unreachable since"));
     await page.patches(3);
     assert.equal((await titles(page))[0], "NATS is unreachable");
+    assert.equal(await page.evaluate(() => document.querySelector("a.finding").hash), "#/doctor?code=nats_away");
     server = await nats(address);
     await page.until(() => document.querySelector(".seen").textContent === "Live");
     const said = await page.evaluate(() => window.said);
     assert.ok(said.includes("NATS is unreachable, not live") && !said.includes("Everything is fine, not live"), said.join("\n"));
     await page.until(() => document.querySelectorAll("tr.online").length === 3);
+  });
+
+  await t.test("a list that is opened while NATS is away loads once it is back", async () => {
+    const address = at(server.url);
+    await server.stop();
+    await page.evaluate(() => { location.hash = "#/jobs"; });
+    await page.until(() => document.querySelector(".notices").textContent.includes("NATS is unreachable"));
+    server = await nats(address);
+    await page.until(() => document.querySelector("main").textContent.includes("There are no jobs") && !document.querySelector("[role=alert]"));
+    await page.evaluate(() => { location.hash = "#/"; });
   });
 
   await t.test("a lost connection is said, and mends itself", async () => {

@@ -8,7 +8,7 @@ test("three servers", async t => {
   const first = await node("orders-2", servers[0], "127.0.0.1:0");
   const second = await node("orders-3", servers[0], "127.0.0.1:0");
   const page = await open(first.url);
-  const { click, confirm, picture, rows, shows, visit } = controls(page);
+  const { click, confirm, fill, picture, rows, shows, visit } = controls(page);
   page.patience = 60_000;
 
   await t.test("the servers are listed", async () => {
@@ -38,7 +38,20 @@ test("three servers", async t => {
     await shows("would not survive", "main header");
     await shows("down", "table.servers tbody tr:last-child");
     await picture("servers");
-    await visit("#/doctor");
-    await shows("catga remove nats-3");
+    await page.click("a.finding");
+    await shows("catga remove nats-3", ".checks section");
+  });
+
+  await t.test("enlarging a stream without that server offers to delete nothing", async () => {
+    await visit("#/streams");
+    await click("Change dead");
+    await fill("max_bytes", Math.ceil((await (await fetch(first.url + "api/v1/streams")).json()).streams.find(s => s.name === "dead").max_bytes * 1.1) + " B");
+    await click("Save", "dialog[open]");
+    // NATS knows the storage of the server only if its leader has heard from it before.
+    const outcome = await page.until(() => document.querySelector("dialog[open] .problem, .notices [role=status]")?.textContent);
+    t.diagnostic(outcome);
+    assert.match(outcome, /^The limits of dead were changed|a NATS server of dead is down/);
+    assert.doesNotMatch(outcome, /discard/);
+    assert.equal(await page.text("dialog[open] [name=force]"), null);
   });
 });

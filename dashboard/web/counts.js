@@ -1,60 +1,36 @@
 // Counts of jobs: by status for the tabs of the Jobs page, and the suspended ones by what they wait for.
 import { html } from "./render.js";
-import { get, refresh } from "./store.js";
+import { load } from "./store.js";
 import { age, byName, hidden, link, num, sum } from "./parts.js";
 import { find, withQuery } from "./search.js";
 
 // The server counts for a second at a time. These limits bound the cost of one count, and of a page that stays open.
-const maxSlices = 5, maxPerState = 10_000, minRestMS = 2000, restFactor = 19;
+const maxSlices = 5, maxPerState = 10_000;
 const states = ["waiting", "running", "failed", "canceled", "done"];
-let active = null;
 
-// jobCounts returns {value, error} for a filter. The value is null at first, and then {states, statuses, waits, partial}, in which
-// partial holds the states whose counts are lower bounds.
-export function jobCounts(filter) {
-  if (active?.filter !== String(filter)) active = { filter: String(filter), value: null, error: "", nextAt: 0 };
-  active.page = location.hash.split("?")[0];
-  if (Date.now() >= active.nextAt) load(active);
-  return active;
-}
-
-// recount repeats the count soon, after an action has changed some jobs.
-export function recount() {
-  if (active?.nextAt < Infinity) active.nextAt = 0;
-}
-
-async function load(c) {
-  const began = Date.now(), filter = new URLSearchParams(c.filter), isFirst = !c.value;
-  const isWanted = () => active === c && c.page === location.hash.split("?")[0];
-  c.nextAt = Infinity;
-  try {
-    // One request counts a small bucket. In a large one, the finished jobs would hide the others, so each state gets a search.
-    const all = filter.has("state") ? { states: {}, statuses: {}, waits: [], next: "unknown" } : await get(withQuery("jobs/count", filter));
-    const open = !all.next ? [] : filter.has("state") ? [filter.get("state")] : states;
-    const value = { states: all.states, statuses: all.statuses, waits: all.waits, partial: new Set(open) };
-    const recounted = {};
-    for (const state of open) {
-      if (isFirst && !filter.has("state")) { c.value = value; refresh(); }
-      const part = await countState(c.filter, state, isWanted);
-      if (part.complete) value.partial.delete(state);
-      if (!part.complete && part.jobs < (value.states[state] ?? 0)) continue;
-      value.states[state] = part.jobs;
-      Object.assign(value.statuses, addCounts(recounted, part.statuses)); // an undoing job can be in either of two states
-      if (state === "waiting") value.waits = part.waits;
-    }
-    Object.assign(c, { value, error: "", finished: true });
-  } catch (e) {
-    c.error = e.message;
+// jobCounts loads {states, statuses, waits, partial} for a filter. partial holds the states whose counts are lower bounds.
+export const jobCounts = filter => load(withQuery("jobs/count", filter), { isCostly: true, async read(get, show) {
+  // One request counts a small bucket. In a large one, the finished jobs would hide the others, so each state gets a search.
+  const all = filter.has("state") ? { states: {}, statuses: {}, waits: [], next: "unknown" } : await get(withQuery("jobs/count", filter));
+  const open = !all.next ? [] : filter.has("state") ? [filter.get("state")] : states;
+  const value = { ...all, partial: new Set(open) }, recounted = {};
+  for (const state of open) {
+    if (!filter.has("state")) show(value);
+    const part = await countState(get, filter, state);
+    if (part.complete) value.partial.delete(state);
+    if (!part.complete && part.jobs < (value.states[state] ?? 0)) continue;
+    value.states[state] = part.jobs;
+    Object.assign(value.statuses, addCounts(recounted, part.statuses)); // an undoing job can be in either of two states
+    if (state === "waiting") value.waits = part.waits;
   }
-  c.nextAt = isWanted() ? Date.now() + Math.max(minRestMS, restFactor * (Date.now() - began)) : 0;
-  refresh();
-}
+  return value;
+} });
 
-async function countState(filter, state, isWanted) {
+async function countState(get, filter, state) {
   const q = new URLSearchParams(filter), waits = new Map(), statuses = {};
   let jobs = 0, complete = false;
   q.set("state", state);
-  for (let n = 0; n < maxSlices && !complete && (state === "waiting" || jobs < maxPerState) && isWanted(); n++) {
+  for (let n = 0; n < maxSlices && !complete && (state === "waiting" || jobs < maxPerState); n++) {
     const slice = await get("jobs/count?" + q);
     jobs += sum(slice.states);
     addCounts(statuses, slice.statuses);
@@ -84,8 +60,8 @@ export function countOf(value, status) {
   return atLeast(counts[status] ?? 0, value.partial.has(states.includes(status) ? status : "waiting"));
 }
 
-// countNote explains counts that are missing, or that have remained incomplete.
-export const countNote = c => c.error ? html`<p class="note">The jobs could not be counted. ${c.error}</p>` : c.finished && c.value.partial.size > 0 &&
+// countNote explains counts that have remained incomplete.
+export const countNote = c => c.at > 0 && c.value.partial.size > 0 &&
   html`<p class="note">There are too many jobs to count them all here, so a number with + is a lower bound. For exact numbers, narrow the search or run <code>catga jobs count</code>.</p>`;
 
 // suspendedJobs lists the suspended jobs of a count by what they wait for. filter is that of the count.

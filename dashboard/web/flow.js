@@ -1,34 +1,30 @@
 // Parts of the page of a kind: its pause, its last error, its limits, its largest lanes, and its hot and failing keys.
 import { html } from "./render.js";
-import { detail, post } from "./store.js";
-import { age, at, dur, hidden, icon, lasting, num, openDialog, plural, some, until } from "./parts.js";
+import { post, load } from "./store.js";
+import { age, at, dur, hidden, icon, lasting, num, openDialog, option, plural, send, some, until } from "./parts.js";
 import { find } from "./search.js";
-
-const view = { again: 0 };
 
 // ---- Pausing -----------------------------------------------------------------------------
 
 // pausedKinds returns the cluster-wide pauses.
-export const pausedKinds = doc => detail("paused", `${Math.floor(Date.parse(doc.time) / 2000)} ${view.again}`).value?.kinds || [];
+export const pausedKinds = () => load("paused").value?.kinds || [];
 
 export const pauseNotice = (p, href) => html`<a key=${"paused " + p.kind} class="finding warn" href=${href}>${icon("paused")}<h2>${p.kind} is paused in the whole cluster</h2>
   <p>Since ${at(p.since)}. The pause survives restarts and applies to new nodes.
     ${p.unconfirmed && ` It is not confirmed by ${p.unconfirmed.join(", ")}.`}</p>${lasting(p.since)}</a>`;
 
-const send = (name, action, body) => post(`kinds/${encodeURIComponent(name)}/${action}`, body).finally(() => { view.again++; });
-
 // pauseButton pauses or resumes a kind. Resuming ends both the cluster-wide pause and the pauses on single nodes.
 export function pauseButton(doc, name, inCluster) {
-  const onNodes = doc.kinds[name]?.paused > 0;
+  const onNodes = doc.kinds[name]?.paused > 0, path = "kinds/" + encodeURIComponent(name);
   if (inCluster || onNodes) return html`<button class="primary" onclick=${() => openDialog({
     title: `Resume ${name}?`, action: "Resume", content: html`<p>The nodes start draining the backlog.</p>`,
-    run: () => Promise.all([inCluster && send(name, "resume", { persistent: true }), onNodes && send(name, "resume", {})]),
+    run: () => Promise.all([inCluster && post(path + "/resume", { persistent: true }), onNodes && post(path + "/resume", {})]).then(() => `${name} was resumed.`),
   })}>Resume…</button>`;
   return html`<button onclick=${() => openDialog({
-    title: `Pause ${name}?`, action: "Pause", run: (_, form) => send(name, "pause", form.get("scope") === "cluster" ? { persistent: true } : {}),
+    title: `Pause ${name}?`, action: "Pause", run: send(path + "/pause", form => ({ persistent: form.get("scope") === "cluster" }), `${name} was paused.`),
     content: [html`<p>No node starts new messages of this kind until you resume it. Running handlers finish, and new messages wait in the queue.</p>`,
-      html`<label class="option"><input type="radio" name="scope" value="cluster" checked/>In the whole cluster, also after restarts and on new nodes</label>`,
-      html`<label class="option"><input type="radio" name="scope" value="nodes"/>On the current nodes, until each of them restarts</label>`],
+      option("scope", "cluster", "In the whole cluster, also after restarts and on new nodes", true),
+      option("scope", "nodes", "On the current nodes, until each of them restarts")],
   })}>Pause…</button>`;
 }
 

@@ -1,43 +1,35 @@
 // The Consumer groups page: the lag of each subscription, how close it is to losing events, and rewind and skip. The page
 // of one group adds its stuck events.
 import { html } from "./render.js";
-import { detail, post } from "./store.js";
-import { age, ago, announce, announcement, bytes, command, empty, icon, meter, num, openDialog, pending, plural, some, to, until } from "./parts.js";
-import { finding } from "./cluster.js";
+import { post, load } from "./store.js";
+import { age, ago, bytes, command, empty, heading, icon, meter, num, openDialog, option, pending, plural, some, to, trail, until } from "./parts.js";
+import { findingsOf } from "./cluster.js";
 import { lastError, pausedKinds } from "./flow.js";
 import { stuckEvents } from "./queued.js";
 
-const view = { again: 0 };
-
-const loadGroups = doc => detail("groups", `${Math.floor(Date.parse(doc.time) / 2000)} ${view.again}`);
-
 export function Groups(doc) {
-  const d = loadGroups(doc), list = d.value?.subscriptions;
-  if (list?.length === 0 && !d.error) return empty("No consumer groups yet", html`<p>Each consumer group receives every event that it subscribes to, and appears here with its lag.</p>`,
+  const d = load("groups"), list = d.value?.subscriptions;
+  if (list?.length === 0) return empty("No consumer groups yet", html`<p>Each consumer group receives every event that it subscribes to, and appears here with its lag.</p>`,
     command(`cluster.Subscribe(node, "billing", bill)
 node.Publish(ctx, OrderPaid{ID: 17})`));
   return html`<div>
-    <header class="bar page"><h1>Consumer groups</h1><span class="note" role="status">${announcement() || "Lag is the number of events that a group has not handled yet"}</span></header>
-    ${(!list || d.error) && pending(d, () => { view.again++; })}
+    ${heading("Consumer groups", "Lag is the number of events that a group has not handled yet")}${findingsOf(doc)}${pending(d)}
     ${list && subscriptions(doc, list, s => to("groups", s.group))}
   </div>`;
 }
 
 export function Group(doc, name) {
-  const d = loadGroups(doc), list = d.value?.subscriptions.filter(s => s.group === name);
+  const d = load("groups"), list = d.value?.subscriptions.filter(s => s.group === name);
   if (list?.length === 0) return empty(`There is no consumer group ${name}`, html`<p><a href="#/groups">All consumer groups</a></p>`);
-  const findings = doc.findings.filter(f => list?.some(s => s.kind === f.kind));
-  const failures = list?.map(s => doc.kinds[s.kind]?.retrying > 0 && lastError(detail("kinds/" + encodeURIComponent(s.kind), doc.time.slice(0, 18)).value, true));
+  const failures = list?.map(s => doc.kinds[s.kind]?.retrying > 0 && lastError(load("kinds/" + encodeURIComponent(s.kind), { every: 10e3 }).value, true));
   return html`<div>
-    <header class="bar page wrap"><h1><a href="#/groups">Consumer groups</a>${icon("next")}${name}</h1><span class="note" role="status">${announcement()}</span></header>
-    <div class="findings">${findings.map(f => finding(f))}</div>
-    ${(!list || d.error) && pending(d, () => { view.again++; })}
+    ${heading(trail("#/groups", "Consumer groups", name))}${findingsOf(doc, f => list?.some(s => s.kind === f.kind))}${pending(d)}
     ${list && [html`<section class="flow">${subscriptions(doc, list, s => to("work", s.kind))}</section>`, failures, stuckEvents(doc, { group: name })]}
   </div>`;
 }
 
 function subscriptions(doc, list, href) {
-  const paused = new Set(pausedKinds(doc).map(p => p.kind)), seek = doc.may.includes("seek");
+  const paused = new Set(pausedKinds().map(p => p.kind)), seek = doc.may.includes("seek");
   return html`<table class="list groups figures"><thead><tr><th class="name">Group</th><th class="pattern lesser">Events</th><th class="n">Lag</th><th class="n">Oldest</th>
       <th class="n lesser" title="Events that have failed and wait for a retry">Stuck</th>
       <th class="risk lesser">Retention used</th><th class="lost lesser">Lost</th><th class="n lesser">Nodes</th>${seek && html`<th class="act"><span class="unseen">Actions</span></th>`}</tr></thead>
@@ -80,17 +72,16 @@ function askSeek(action, s) {
   const { word, farthest, all, part, effect, danger } = seeks[action];
   const choosePart = (_, input) => { input.form.elements.range.value = "part"; };
   openDialog({
-    title: `${word} ${s.group}?`, action: word, danger,
+    title: `${word} ${s.kind}?`, action: word, danger,
     content: [html`<p>The subscription to <b>${s.pattern}</b> has a lag of ${plural(s.lag, "event")}. ${effect}</p>`,
-      html`<label class="option"><input type="radio" name="range" value="part" required/>${part}</label>`,
+      option("range", "part", part),
       html`<div class="field indented"><input type="datetime-local" name="time" step="1" aria-label=${part} oninput=${choosePart}/></div>`,
-      html`<label class="option"><input type="radio" name="range" value="all"/>${all}</label>`],
+      option("range", "all", all)],
     run: async (_, form) => {
       if (form.get("range") === "part" && !form.get("time")) throw new Error("Enter a time.");
       const time = form.get("range") === "all" ? farthest : new Date(form.get("time")).toISOString();
-      await post("groups/" + action, { group: s.group, subscriptions: [s.kind], to: time });
-      view.again++;
-      announce(`${s.group} has ${action === "skip" ? "skipped the events" : "been rewound"}.`);
+      const { unchanged } = await post("groups/" + action, { group: s.group, subscriptions: [s.kind], to: time });
+      return unchanged ? `Nothing to ${action}: ${s.kind} has no such events.` : `${s.kind} ${action === "skip" ? "has skipped the" : "repeats any"} selected events.`;
     },
   });
 }

@@ -1,24 +1,19 @@
 // The page of one job: its status, its timeline, and the actions on it.
 import { html } from "./render.js";
-import { detail, now, post } from "./store.js";
-import { ago, announce, announcement, at, copyButton, dur, icon, link, num, openDialog, pairs, pending, plural, pretty, sum, timeZone, to, until } from "./parts.js";
+import { now, post, load } from "./store.js";
+import { ago, at, copyButton, dur, heading, icon, link, local, num, openDialog, option, pairs, pending, plural, pretty, send, sum,
+  timeZone, to, trail, until } from "./parts.js";
 import { find } from "./search.js";
-import { actions, attemptOf, hasEnded, jobNote, jobState, labels, offers } from "./jobs.js";
+import { actions, attemptOf, hasEnded, jobNote, jobState, labels, offers, lastList, obstacleOf } from "./jobs.js";
 
-const view = { again: 0, all: "", unfolded: "", repeats: "", large: "" };
 const shownEvents = 100, shownDone = 3;
 
 export function Job(doc, id) {
-  const period = view.large === id ? 10_000 : 2000; // the server reads a record for each relative
-  const d = detail("job?id=" + encodeURIComponent(id), `${Math.floor(Date.parse(doc.time) / period)} ${view.again}`);
-  const j = d.code === "not_found" ? null : d.value;
-  if (j) view.large = j.family.reduce((n, r) => n + sum(r.child_states), 0) > 200 ? id : "";
+  const d = load("job?id=" + encodeURIComponent(id), { every: local().isLarge ? 10e3 : 2000 }), j = d.value;
+  local().isLarge = j?.family.reduce((n, r) => n + sum(r.child_states), 0) > 200; // the server reads a record for each relative
   return html`<div>
-    <header class="bar page wrap"><h1><a href="#/jobs">Jobs</a>${icon("next")}<bdi>${j?.id === id.trim() ? j.id : id}</bdi></h1>
-      ${j && copyButton("ID", j.id, button => button.previousElementSibling.lastElementChild)}
-      <span class="note" role="status">${announcement()}</span>${j && buttons(doc, j)}</header>
-    ${d.code === "not_found" ? html`<p class="none">No job has this ID. It was deleted, its retention has expired, or it was never started.</p>`
-      : (!j || d.error) && pending(d, () => { view.again++; })}
+    ${heading(trail(lastList, "Jobs", j?.id ?? id), "", j && [copyButton("ID", j.id, button => button.previousElementSibling.lastElementChild), buttons(doc, j)])}
+    ${d.code === "not_found" ? html`<p class="none">No job has this ID. It was deleted, its retention has expired, or it was never started.</p>` : pending(d)}
     ${j && html`<div class="split job">
       <div>
         ${textSection(j.state === "failed" ? "Error" : "Last error", j.error, "error")}
@@ -39,11 +34,11 @@ const textSection = (name, text, style = "") => text && html`<section class="cop
 const namesOf = (j, matches) => j.timeline.filter(matches).map(e => e.name).join(", ");
 
 const facts = j => pairs([
-  ["Status", [jobState(j), j.status === "queued" && !j.error && jobNote(j) && `: ${jobNote(j)}`]],
+  ["Status", [jobState(j), obstacleOf(j) && `: ${obstacleOf(j)}`]],
   [j.state === "running" ? "Running step" : "Failed in step", j.step !== j.failing_undo && j.step],
   ["Waits for", j.waits_for?.startsWith("job ") ? ["job ", link("jobs", j.waits_for.slice(4))] : j.waits_for],
   ["First of", j.cases && j.cases.map(c => html`<div key=${c}>${c.startsWith("job ") ? ["job ", link("jobs", c.slice(4))] : html`<bdi>${c}</bdi>`}</div>`)],
-  ["Expects", j.shapes && Object.entries(j.shapes).map(([name, shape]) => shape && html`<div key=${name}><bdi>${name}</bdi>: <code>${shape}</code></div>`)],
+  ["Expects", j.shapes && Object.entries(j.shapes).map(([name, shape]) => shape && html`<div key=${name}><bdi>${name}</bdi>: ${describeShape(shape)}</div>`)],
   [j.undoing ? "Undoing" : "Undos", j.undos?.join(", ")],
   ["Failing undo", j.failing_undo],
   ["Skipped undos", namesOf(j, e => e.type === "skipped")],
@@ -67,10 +62,10 @@ const facts = j => pairs([
 function family(j) {
   if (j.family.length === 1 && !j.family[0].children) return;
   // Descendants that are done and have no children say little, and would push the timeline off the screen.
-  const folded = view.unfolded === j.id ? [] : j.family.filter(r => r.depth > 0 && r.state === "done" && !r.children).slice(shownDone);
+  const folded = local().unfolded ? [] : j.family.filter(r => r.depth > 0 && r.state === "done" && !r.children).slice(shownDone);
   return html`<section><h2>Parent and children</h2>
     <ol class="family">${j.family.filter(r => !folded.includes(r)).map(r => relative(r, r.depth - j.family[0].depth))}</ol>
-    ${folded.length > 0 && html`<button class="more" onclick=${() => { view.unfolded = j.id; }}>Show ${num(folded.length)} more that ${folded.length === 1 ? "is" : "are"} done</button>`}</section>`;
+    ${folded.length > 0 && html`<button class="more" onclick=${() => { local().unfolded = true; }}>Show ${num(folded.length)} more that ${folded.length === 1 ? "is" : "are"} done</button>`}</section>`;
 }
 
 const relative = (r, indent) => html`<li key=${r.id} --depth=${indent} aria-current=${r.depth === 0 ? "true" : null}>
@@ -105,11 +100,11 @@ function collapseRepeats(all) {
 }
 
 function timeline(j) {
-  const all = view.repeats === j.id ? j.timeline : collapseRepeats(j.timeline);
-  const events = view.all === j.id ? all : all.slice(-shownEvents), skipped = all.length - events.length;
+  const all = local().repeats ? j.timeline : collapseRepeats(j.timeline);
+  const events = local().all ? all : all.slice(-shownEvents), skipped = all.length - events.length;
   const start = Date.parse(j.timeline.find(e => e.time)?.time), end = hasEnded(j) ? Date.parse(j.changed) : now();
   return html`<section><h2>Timeline <span class="dim">in ${timeZone}</span></h2>
-    ${skipped > 0 ? html`<button class="more" onclick=${() => { view.all = j.id; }}>Show ${plural(skipped, "earlier event")}</button>`
+    ${skipped > 0 ? html`<button class="more" onclick=${() => { local().all = true; }}>Show ${plural(skipped, "earlier event")}</button>`
       : j.omitted > 0 && html`<p class="note">${num(j.omitted)} earlier events are omitted.</p>`}
     ${!events.length && html`<p class="none">No events were recorded for this job.</p>`}
     <ol class="timeline">${events.map(e => {
@@ -118,7 +113,7 @@ function timeline(j) {
         <div>${text}${e.error && e.type !== "failed" && html`<p>${e.error}</p>`}${e.value && html`<p>${pretty(e.value)}</p>`}</div>
         <span class="track" aria-hidden="true">${e.time && end > start && bar(e, start, end)}</span><span class="dim">${offset > 0 && "+" + dur(offset)}</span></li>`;
     })}</ol>
-    ${all.length < j.timeline.length && html`<button class="more" onclick=${() => { view.repeats = j.id; }}>Show each attempt</button>`}</section>`;
+    ${all.length < j.timeline.length && html`<button class="more" onclick=${() => { local().repeats = true; }}>Show each attempt</button>`}</section>`;
 }
 
 // bar shows which part of the job's life an event has taken.
@@ -179,18 +174,18 @@ function ask(name, a, j) {
   const runsNow = labelOf(name, a, j) !== a.label, hasChildren = j.family.some(r => r.children > 0);
   const failedAncestor = j.family.find(r => r.depth < 0 && j.family.every(x => x.depth < r.depth || x.depth > 0 || x.state === "failed"));
   openDialog({
-    title: runsNow ? "Run this job now?" : `${a.label} this job?`, action: runsNow ? "Run now" : `${a.label} job`, dismiss: "Back", danger: a.danger,
-    content: [html`<p><b>${j.kind}</b> ${j.id}</p>`, html`<p>${a.effect}</p>`,
+    title: runsNow ? `Run ${j.id} now?` : `${a.label} ${j.id}?`, action: runsNow ? "Run now" : `${a.label} job`, dismiss: "Back", danger: a.danger,
+    content: [html`<p><b>${j.kind}</b></p>`, html`<p>${a.effect}</p>`,
       name === "cancel" && html`<p>${j.undos ? ["These undos will run: ", html`<b>${j.undos.join(", ")}</b>`, "."] : "It has no undos to run."}</p>`,
       name === "retry" && failedAncestor && html`<p>This does not resume <b>${failedAncestor.id}</b>, which has failed too. To repair the whole workflow, retry that job instead.</p>`,
       (name === "cancel" || name === "retry" && j.state === "failed") && hasChildren &&
         html`<label class="option"><input type="checkbox" name="children" checked=${name === "retry"}/>
           ${name === "retry" ? "Also retry its failed descendants" : "Also cancel its descendants, and run their undos"}</label>`],
     run: async (_, form) => {
+      const from = location.hash;
       await post("job/" + name, form.has("children") ? { id: j.id, children: true } : { id: j.id });
-      view.again++;
-      if (name === "delete") location.hash = to("jobs");
-      announce(name === "cancel" && j.undos ? "Job canceled. It runs its undos first." : `Job ${a.done}.`);
+      if (name === "delete" && location.hash === from) location.hash = lastList;
+      return runsNow ? `${j.id} is due now.` : `${j.id} was ${a.done}.${name === "cancel" && j.undos ? " It runs its undos first." : ""}`;
     },
   });
 }
@@ -198,37 +193,30 @@ function ask(name, a, j) {
 const askRetryChildren = j => openDialog({
   title: "Retry the failed children?", action: "Retry", dismiss: "Back",
   content: html`<p>All failed descendants of <b>${j.id}</b> are queued again, and keep their finished steps.</p>`,
-  run: async () => {
-    await post("job/retry", { id: j.id, children: true });
-    view.again++;
-    announce("Children retried.");
-  },
+  run: send("job/retry", { id: j.id, children: true }, `The failed descendants of ${j.id} were retried.`),
 });
 
 const askSkipUndo = j => openDialog({
   title: "Give up on an undo?", action: "Skip undo", dismiss: "Back", danger: true,
   content: [html`<p>The undo is not tried again, so you have to reverse its step by other means. <b>${j.id}</b> runs its other undos, and then ends.</p>`,
-    j.undos.map(name => html`<label class="option" key=${name}><input type="radio" name="undo" value=${name} required
-      checked=${name === j.failing_undo || j.undos.length === 1}/><bdi>${name}</bdi>${name === j.failing_undo && html`<span class="dim">is failing</span>`}</label>`)],
-  run: async (_, form) => {
-    await post("job/skip-undo", { id: j.id, name: form.get("undo") });
-    view.again++;
-    announce("Undo skipped.");
-  },
+    j.undos.map(name => option("undo", name, [html`<bdi>${name}</bdi>`, name === j.failing_undo && html`<span class="dim">is failing</span>`],
+      name === j.failing_undo || j.undos.length === 1))],
+  run: send("job/skip-undo", form => ({ id: j.id, name: form.get("undo") }), `${j.id} skips the undo.`),
 });
 
+const describeShape = shape => ({ false: "true or false", 0: "a number", '""': "a text in double quotes" })[shape] ?? ["a value like ", html`<code>${shape}</code>`];
 const shapeOf = (j, signal) => j.shapes && Object.hasOwn(j.shapes, signal) && j.shapes[signal];
 
 // signalHint says what the job expects of the signal with a name, or warns that it does not wait for that signal.
 function signalHint(j, name) {
   const awaited = awaitedSignals(j);
-  if (!name || awaited.includes(name)) return shapeOf(j, name) && html`<p>The job expects a value like <code>${shapeOf(j, name)}</code></p>`;
+  if (!name || awaited.includes(name)) return shapeOf(j, name) && html`<p>The job expects ${describeShape(shapeOf(j, name))}.</p>`;
   return html`<p class="caution" role="status">${icon("warn")} The job is not waiting for <b>“${name}”</b>${awaited.length > 0 &&
     [", but for ", html`<b>${awaited.map(a => `“${a}”`).join(" or ")}</b>`]}. The signal has no effect unless a later wait has that name.</p>`;
 }
 
 const askSignal = (j, awaited) => openDialog({
-  title: "Send a signal", action: "Send", typed: awaited,
+  title: `Send a signal to ${j.id}`, action: "Send", typed: awaited,
   get content() {
     return [html`<p>A job accepts one value per signal, so this cannot be changed later.</p>`,
       html`<label class="field"><span>Name</span><input name="name" value=${awaited} required autocomplete="off" spellcheck="false"
@@ -241,7 +229,6 @@ const askSignal = (j, awaited) => openDialog({
     try { JSON.parse(value); } catch { throw new Error("The value is not valid JSON. Put a text in double quotes."); }
     // The value is sent as typed, because JavaScript would round 64-bit numbers.
     await post("job/signal", `{"id":${JSON.stringify(j.id)},"name":${JSON.stringify(form.get("name"))},"check":true,"value":${value}}`);
-    view.again++;
-    announce("Signal sent.");
+    return `“${form.get("name")}” was sent to ${j.id}.`;
   },
 });

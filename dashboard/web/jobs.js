@@ -1,12 +1,13 @@
 // The Jobs page: find jobs, and retry, cancel or delete a selection of them.
 import { html } from "./render.js";
-import { post } from "./store.js";
-import { ago, announce, announcement, command, hidden, icon, link, num, openDialog, plural, timeZone, to, until } from "./parts.js";
-import { field, kindField, pager, params, pick, reload, search, searchForm, searchStatus, stateTabs, withQuery } from "./search.js";
-import { countNote, countOf, jobCounts, recount, suspendedJobs } from "./counts.js";
+import { post, store } from "./store.js";
+import { ago, command, heading, here, hidden, icon, link, local, num, openDialog, plural, timeZone, to, until } from "./parts.js";
+import { field, kindField, pager, params, pick, search, searchForm, searchStatus, stateTabs, withQuery, nextOf } from "./search.js";
+import { countNote, countOf, jobCounts, suspendedJobs } from "./counts.js";
 import { outcomeCharts } from "./outcomes.js";
 
-const view = { url: "", selected: new Set(), pointed: false };
+// lastList is where the page of a job leads back to.
+export let lastList = to("jobs");
 
 const icons = {
   queued: "left", delayed: "clock", running: "online", retrying: "again", sleeping: "moon", awaiting: "paused", undoing: "reverse",
@@ -16,13 +17,15 @@ export const jobState = j => html`<span class="state ${j.status}">${icon(icons[j
 export const hasEnded = j => ["done", "failed", "canceled"].includes(j.state);
 
 const obstacles = { pause: "its kind or lane is paused", failover: "its node is gone" };
+export const obstacleOf = j => j.status === "queued" && (store.doc.kinds[j.kind]?.status === "paused" ? "its kind is paused" : obstacles[j.reason]);
 
 // jobNote says what has gone wrong, or what a job is waiting for.
 export function jobNote(j) {
+  if (obstacleOf(j)) return obstacleOf(j);
   if (j.step_attempt && j.error) return `step ${j.waits_for.slice(6)}: ${j.error}`;
   if (j.step && j.state === "running") return `step ${j.step} on ${j.node}`;
   if (j.step && j.error && !j.undoing) return `step ${j.step}: ${j.error}`;
-  return j.error ?? (j.waits_for ? "waits for " + j.waits_for : obstacles[j.reason] ?? (j.state === "running" && `on ${j.node}`));
+  return j.error ?? (j.waits_for ? "waits for " + j.waits_for : j.state === "running" && `on ${j.node}`);
 }
 
 // attemptOf returns a text such as "3 of 11". A limit is left over from an earlier failure once a job is suspended.
@@ -58,8 +61,8 @@ export const actions = {
 export function Jobs(doc) {
   const q = params(), bodies = doc.may.includes("bodies");
   const filter = pick(q, "kind", "state", "status", "label", "waits_for", "since", "until", "cursor");
-  const s = search("jobs", "jobs", filter, view.pointed || view.selected.size > 0);
-  if (view.url !== s.url) Object.assign(view, { url: s.url, selected: new Set(), pointed: false });
+  const view = local(), s = search("jobs", "jobs", filter, j => view.selected.has(j.id));
+  lastList = location.hash;
   const counted = pick(q, "kind", "label", "waits_for", "since", "until"), counts = jobCounts(counted);
   // Links can name a state, such as "waiting", which has no tab otherwise.
   const status = (q.get("status") ?? q.get("state") ?? "").trim().toLowerCase().replace("cancelled", "canceled");
@@ -69,16 +72,15 @@ export function Jobs(doc) {
   const charts = outcomeCharts(doc, q.get("kind")?.trim());
   const selectAll = e => { view.selected = new Set(e.target.checked ? s.items.map(j => j.id) : []); };
   return html`<div>
-    <header class="bar page"><h1>Jobs</h1><span class="note" role="status">
-      ${announcement() || `Most recently updated first. Times are in ${timeZone}.` + (counts.value?.partial.size > 0 ? " A count with + is a lower bound." : "")}</span></header>
+    ${heading("Jobs", `Most recently updated first. Times are in ${timeZone}.`)}
     ${charts && html`<div class="charts figures low">${charts}</div>`}
-    ${searchForm("jobs", ["state", "status"], kindField(doc, q), bodies && field(q, "label", "Label", { hint: "name=value" }),
+    ${searchForm(here(), ["state", "status"], kindField(doc, q), bodies && field(q, "label", "Label", { hint: "name=value" }),
       bodies && field(q, "waits_for", "Waits for", { hint: "approval" }),
       field(q, "since", "Updated since", { type: "datetime-local" }), field(q, "until", "Until", { type: "datetime-local" }), bodies && field(q, "id", "Job ID"))}
-    <div class="tools">${stateTabs("jobs", new URLSearchParams({ status }), tabs, tab => countOf(counts.value, tab), "status")}</div>
+    <div class="tools">${stateTabs(new URLSearchParams({ status }), tabs, tab => countOf(counts.value, tab), "status")}</div>
     ${!bodies && html`<p class="note">You do not have permission to see the IDs, labels, errors and details of jobs.</p>`}
     ${!q.has("waits_for") && !q.has("cursor") && suspendedJobs(doc, waitsOf(counts.value, status), counted)}
-    ${s.items.length > 0 && html`<table class="list jobs" onpointerenter=${() => { view.pointed = true; }} onpointerleave=${() => { view.pointed = false; }}>
+    ${s.items.length > 0 && html`<table class="list jobs">
       <thead><tr>${selectable && html`<th class="pick"><label><input type="checkbox" checked=${selected.length === s.items.length} onchange=${selectAll}/>
         <span class="unseen">Select all</span></label></th>`}
         <th class="name">Job</th><th class="status">Status</th><th class="kind lesser">Kind</th><th class="lesser">Details</th>
@@ -87,9 +89,9 @@ export function Jobs(doc) {
     ${selected.length > 0 && html`<div class="actions selection"><span class="dim">${num(selected.length)} selected</span>
       ${Object.entries(actions).map(([name, a]) => doc.may.includes(a.needs) && bulkButton(name, a, selected.filter(j => offers(j, name))))}</div>`}
     ${searchStatus(s, String(filter) ? "No job matches." : "There are no jobs. Finished jobs are kept for 24 hours by default.")}
-    ${s.loaded && !s.items.length && !s.next && !String(filter) && html`<div class="empty">
+    ${s.at > 0 && !s.items.length && !String(filter) && html`<div class="empty">
       ${command(`jobs.Start(ctx, node, "export-17", cluster.Any(), Export{}, jobs.Label("customer", "17"))`)}</div>`}
-    ${pager("jobs", s)}
+    ${pager(nextOf(s))}
     ${countNote(counts)}
   </div>`;
 }
@@ -100,7 +102,7 @@ const waitTypes = new Map([["waiting", /^/], ["awaiting", /^(signal|job|any)/], 
 const waitsOf = (value, status) => value && { ...value, waits: value.waits.filter(w => waitTypes.get(status)?.test(w.waits_for)) };
 
 function jobRow(j, i, filter, selectable) {
-  const toggle = e => { view.selected[e.target.checked ? "add" : "delete"](j.id); };
+  const view = local(), toggle = e => { view.selected[e.target.checked ? "add" : "delete"](j.id); };
   const details = jobNote(j);
   return html`<tr key=${j.id || i} class=${view.selected.has(j.id) ? "on" : ""}>
     ${selectable && html`<td class="pick"><label><input type="checkbox" aria-label="Select ${j.id}" checked=${view.selected.has(j.id)} onchange=${toggle}/></label></td>`}
@@ -115,19 +117,16 @@ function jobRow(j, i, filter, selectable) {
 // bulkButton applies an action to jobs one by one. Those that it fails for stay selected.
 function bulkButton(name, a, list) {
   const run = async report => {
-    const todo = list.filter(j => view.selected.has(j.id)), failures = [];
+    const { selected } = local(), failures = [];
     let done = 0;
-    for (const [i, j] of todo.entries()) {
-      await post("job/" + name, { id: j.id }).then(() => { done++; view.selected.delete(j.id); }, e => failures.push(`${j.id}: ${e.message}`));
-      if (!report({ done: i + 1, left: todo.length - i - 1 })) break;
+    for (const [i, j] of list.entries()) {
+      await post("job/" + name, { id: j.id }).then(() => { done++; selected.delete(j.id); }, e => failures.push(`${j.id}: ${e.message}`));
+      if (!report({ done: i + 1, left: list.length - i - 1 })) break;
     }
-    announce(`${plural(done, "job")} ${a.done}.`);
-    reload();
-    recount();
-    if (failures.length) throw new Error(`${plural(failures.length, "job")} could not be ${a.done}. ${failures[0]}`);
+    return `${num(done)} of ${plural(list.length, "job")} ${a.done}.${failures.length ? ` ${num(failures.length)} could not be, such as ${failures[0]}` : ""}`;
   };
   const what = `${a.label} ${plural(list.length, "job")}`;
   return list.length > 0 && html`<button onclick=${() => openDialog({
-    title: what + "?", action: what, dismiss: "Back", danger: a.danger, content: html`<p>${a.effect}</p>`, run,
+    title: what + "?", action: what, dismiss: "Back", danger: a.danger, content: html`<p>${a.effect}</p>`, run, isBatch: true,
   })}>${a.label} ${num(list.length)}…</button>`;
 }
