@@ -186,7 +186,7 @@ func buildTimeline(j *record, all jobrecord.Checkpoints) (events []Event) {
 	if u := j.Flow.Undo; u.Outcome != "" {
 		events = append(events, Event{Time: fromMillis(u.Since), Type: EventUndoing, Name: string(u.Outcome), Error: jobrecord.Truncate(u.Error, maxListedText)})
 	}
-	slices.SortStableFunc(events, func(a, b Event) int { return a.Time.Compare(b.Time) })
+	slices.SortStableFunc(events, func(a, b Event) int { return a.sortTime().Compare(b.sortTime()) })
 	if j.State.Ended() {
 		events = append(events, listUnreceived(j, all)...)
 		last := Event{Time: j.EndedAt(), Type: EventType(j.State)}
@@ -201,6 +201,14 @@ func buildTimeline(j *record, all jobrecord.Checkpoints) (events []Event) {
 		events[i].Name = jobrecord.Truncate(events[i].Name, maxListedText)
 	}
 	return events
+}
+
+// sortTime puts a wait that has lasted after the other events of its first millisecond, because the job did nothing during it.
+func (e Event) sortTime() time.Time {
+	if e.Until.After(e.Time) {
+		return e.Time.Add(time.Nanosecond)
+	}
+	return e.Time
 }
 
 // listCheckpoints returns the events of the children, the steps, and the sleeps and waits for jobs that are over.
