@@ -12,6 +12,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"log/slog"
 	"maps"
 	"os"
 	"os/signal"
@@ -42,6 +43,7 @@ var suites = map[string]bench.Suite{
 }
 
 func main() {
+	slog.SetLogLoggerLevel(slog.LevelError) // The warnings about deliberate faults would hide the results.
 	bench.RunRole()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, os.Args[1:])
