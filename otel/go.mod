@@ -3,7 +3,7 @@ module github.com/catga/catga-go/otel
 go 1.27.0
 
 require (
-	github.com/catga/catga-go v0.0.0-20270108100414-a9a53709a58c
+	github.com/catga/catga-go v0.0.0-20270108114912-21a185e6b43d
 	github.com/nats-io/nats.go v1.56.0
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/metric v1.48.0
@@ -27,6 +27,7 @@ require (
 	github.com/nats-io/nats-server/v2 v2.15.4 // indirect
 	github.com/nats-io/nkeys v0.5.1 // indirect
 	github.com/nats-io/nuid v1.0.1 // indirect
+	github.com/tidwall/btree v1.8.2 // indirect
 	go.opentelemetry.io/auto/sdk v1.2.2 // indirect
 	go.opentelemetry.io/otel/log v1.48.0 // indirect
 	golang.org/x/crypto v0.62.0 // indirect

@@ -3,7 +3,7 @@ module github.com/catga/catga-go/cmd/catga
 go 1.27.0
 
 require (
-	github.com/catga/catga-go v0.0.0-20270108100414-a9a53709a58c
+	github.com/catga/catga-go v0.0.0-20270108114912-21a185e6b43d
 	github.com/nats-io/jwt/v2 v2.9.1
 	github.com/nats-io/nats-server/v2 v2.15.4
 	github.com/nats-io/nats.go v1.56.0
@@ -24,6 +24,7 @@ require (
 	github.com/klauspost/compress v1.21.1 // indirect
 	github.com/minio/highwayhash v1.0.4 // indirect
 	github.com/nats-io/nuid v1.0.1 // indirect
+	github.com/tidwall/btree v1.8.2 // indirect
 	go.uber.org/goleak v1.3.0 // indirect
 	golang.org/x/crypto v0.62.0 // indirect
 	golang.org/x/sys v0.51.0 // indirect
