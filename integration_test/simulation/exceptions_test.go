@@ -145,7 +145,7 @@ var exceptions = []exception{
 	},
 	{
 		name: allCrashed, page: "guarantees.md",
-		sentence: "| All processes crash. | The backlog waits. | When one is back, or up to 15 s later |",
+		sentence: "| All processes crash. | The backlog waits. | When one is back, or up to 17 s later |",
 	},
 	{
 		name: crashLimit, page: "messaging.md",
@@ -183,7 +183,7 @@ var exceptions = []exception{
 	},
 	{
 		name: unprovenCrash, page: "guarantees.md",
-		sentence: "| crashes without [proof of exit](ownership.md#proof-of-exit) | 1.5 s | 12 to 15 s |",
+		sentence: "| crashes without that proof, as on a stock nats-server | 1.5 s | 12 to 15 s |",
 	},
 	{
 		name: lostInput, page: "internals/job-states.md",

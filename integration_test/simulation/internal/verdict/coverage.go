@@ -98,7 +98,7 @@ func ListProofs() []Proof {
 		{"the owner is the preferred node", "task-misplaced", "assignment-ignored"},
 		{"a task is canceled only if", "task-disturbed", "set-restarts-tasks"},
 		{"a successor waits until the task", "handover-too-early", "task-lock-per-node"},
-		{"also waits for lock holders", "handover-too-early", "leave-abandons-holder"},
+		{"cancels the holders of locks", "handover-too-early", "leave-abandons-holder"},
 		{"known to be unready", "unready-node-chosen", "calls-ignore-readiness"},
 		{"that all its nodes share", "needless-move", "shared-failure-moves-tasks"},
 		{"no longer `Online`", "stops-while-online", "stop-not-announced"},
