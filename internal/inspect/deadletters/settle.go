@@ -29,7 +29,7 @@ const (
 	maxReadBytes = 32 << 20
 )
 
-// Action is what becomes of the dead letters in [Letters.Settle].
+// Action is the operation on the dead letters in [Letters.Settle].
 type Action int
 
 // The actions.

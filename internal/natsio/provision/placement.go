@@ -13,7 +13,7 @@ import (
 
 // This file decides what the probes of preflight.go say about the replicas of one stream. It has no clock and does no I/O.
 
-// ServerError refuses a change because of a NATS server, and not because of the stored messages. It wraps
+// ServerError refuses a change because of a NATS server, and not because of the stream's messages. It wraps
 // [outcome.ErrWouldDiscard], because Force overrules it too.
 type ServerError struct{ Reason error }
 
