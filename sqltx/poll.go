@@ -18,8 +18,10 @@ const (
 	minPollInterval  = 2 * time.Millisecond
 	busyPollInterval = 10 * time.Millisecond  // also the shortest average interval
 	busyPeriod       = 100 * time.Millisecond // most transactions commit within this time after a Send
-	idlePollInterval = time.Second
-	pollBurst        = 5 // polls that can exceed the average rate
+	pollBurst        = 5                      // polls that can exceed the average rate
+
+	// idlePollInterval stays below a second, after which pgx would ping the connection before each poll.
+	idlePollInterval = 950 * time.Millisecond
 
 	announcementTTL  = 4 * time.Second // by then, the backoff has reached idlePollInterval
 	maxAnnouncements = 2 * pageRows
