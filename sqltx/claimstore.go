@@ -23,6 +23,8 @@ const (
 	// another format one millisecond before it.
 	claimTime = 253_370_764_800_001
 
+	deleteClaimRow = "DELETE FROM catga_inbox WHERE id = ?"
+
 	claimPollInterval = 200 * time.Millisecond // applies to errUndecided
 	ownerTimeout      = time.Second
 	ownerLifetime     = 30 * time.Second // A restore of NATS changes the owner, possibly while the node runs.
@@ -211,13 +213,26 @@ func (s *claimStore) store(ctx context.Context, heartbeat time.Time, relay strin
 		return
 	}
 
+	remove, insert := planRenewal(stored, own)
+	_ = s.replaceRows(ctx, remove, insert)
+}
+
+// replaceRows deletes and inserts rows of claims atomically.
+func (s *claimStore) replaceRows(ctx context.Context, remove, insert [][]byte) error {
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
+
 	d := s.db.dialect
-	removeRow := s.qualify(ctx, d.bindPlaceholders("DELETE FROM catga_inbox WHERE id = ?"))
+	isHeartbeat := len(remove) == 1 && len(insert) == 1
+	if isHeartbeat && d == Postgres { // One statement replaces the four of a transaction.
+		replaceRow := s.qualify(ctx, d.bindPlaceholders("WITH old AS ("+deleteClaimRow+") "+dialects[d].insertInbox))
+		_, err := s.db.sql.ExecContext(ctx, replaceRow, remove[0], insert[0], int64(claimTime))
+		return err
+	}
+
+	removeRow := s.qualify(ctx, d.bindPlaceholders(deleteClaimRow))
 	insertRow := s.qualify(ctx, d.bindPlaceholders(dialects[d].insertInbox))
-	remove, insert := planRenewal(stored, own)
-	_ = s.db.transact(ctx, func(ctx context.Context, tx *sql.Tx) error {
+	return s.db.transact(ctx, func(ctx context.Context, tx *sql.Tx) error {
 		for _, id := range remove {
 			if _, err := tx.ExecContext(ctx, removeRow, id); err != nil {
 				return err
@@ -235,5 +250,5 @@ func (s *claimStore) store(ctx context.Context, heartbeat time.Time, relay strin
 // qualify makes a statement refer to the inbox beside the pool's outbox.
 func (s *claimStore) qualify(ctx context.Context, statement string) string {
 	table, _ := s.db.locateOutbox(ctx)
-	return strings.Replace(statement, "catga_inbox", table.prefix+"catga_inbox", 1)
+	return strings.ReplaceAll(statement, "catga_inbox", table.prefix+"catga_inbox")
 }
