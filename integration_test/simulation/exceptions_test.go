@@ -149,8 +149,8 @@ var exceptions = []exception{
 	},
 	{
 		name: crashLimit, page: "messaging.md",
-		sentence: "A poison message that crashes its process 8 times becomes a dead letter, even with `Forever`. " +
-			"So does a healthy message that 8 crashes interrupt. A lost connection can count as a crash.",
+		sentence: "A message that [too many crashes](limits.md#retries) interrupt becomes a dead letter, even with `Forever`. " +
+			"A lost connection can count as a crash.",
 	},
 	{
 		name: earlyRemoval, page: "jobs.md",
