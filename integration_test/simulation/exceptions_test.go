@@ -145,7 +145,7 @@ var exceptions = []exception{
 	},
 	{
 		name: allCrashed, page: "guarantees.md",
-		sentence: "| All processes crash. | The backlog waits. | When one is back, or up to 17 s later |",
+		sentence: "| All processes crash. | The backlog waits. | Up to 17 s after one is back |",
 	},
 	{
 		name: crashLimit, page: "messaging.md",
