@@ -13,7 +13,7 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-// spec and event are those of the program.
+// spec and event are those of the programs.
 type (
 	spec struct {
 		ID, URL, Dir, Addr, Route string
@@ -21,6 +21,12 @@ type (
 		Peers                     []string
 		Hold                      bool
 		API                       api
+
+		// Only testdata/loaded has these.
+		MaxStore   int64
+		Restricted bool
+		Stores     []string
+		Ledger     string
 	}
 	event struct {
 		What, Kind, Text string
