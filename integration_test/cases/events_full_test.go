@@ -249,6 +249,39 @@ func TestAGroupHoldsItsEventsForAnHourAfterItsLastNode(t *testing.T) {
 	})
 }
 
+// The previous release does not record since when a subscription has had no node, and keeps storing the checkpoint of its group.
+func TestASubscriptionThatWasAbandonedBeforeTheUpdateStopsNoPublisher(t *testing.T) {
+	natstest.Heavy(t)
+	withFullEvents(t, func(t *testing.T, c *clustertest.Cluster, shop *cluster.Node) {
+		check(t, c.Node("billing-1", on[placed]("billing")).Leave(t.Context()))
+		js, _ := eventStream(t, shop)
+		check(t, groupstate.Store{JS: js, Names: "test"}.Edit(t.Context(), "billing", func(c *groupstate.Checkpoint) bool {
+			c.Positions[billingPlaced].Active = false
+			c.Positions[billingPlaced].HoldsUntil = 0
+			return true
+		}))
+
+		c.Node("billing-2", on[paid]("billing"))
+		mustPublishPlaced(t, shop, 0, 200)
+	})
+}
+
+func TestASubscriptionHoldsItsEventsBeforeItsFirstDispatcher(t *testing.T) {
+	natstest.Heavy(t)
+	withFullEvents(t, func(t *testing.T, _ *clustertest.Cluster, shop *cluster.Node) {
+		js, _ := eventStream(t, shop)
+		groups := groupstate.Store{JS: js, Names: "test"}
+		bounds, err := groups.Bounds(t.Context(), "billing")
+		check(t, err)
+		check(t, groups.Edit(t.Context(), "billing", func(c *groupstate.Checkpoint) bool {
+			c.Positions[billingPlaced] = groupstate.NewPosition(placed{}.Kind(), bounds.Last, bounds)
+			return true
+		}))
+
+		fillEvents(t, shop, billingPlaced)
+	})
+}
+
 func TestReopenedHistoryStopsNoPublisher(t *testing.T) {
 	natstest.Heavy(t)
 	for _, how := range []string{"rewind", "FromBeginning"} {
