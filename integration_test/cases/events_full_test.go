@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
@@ -279,6 +281,42 @@ func TestASubscriptionHoldsItsEventsBeforeItsFirstDispatcher(t *testing.T) {
 		}))
 
 		fillEvents(t, shop, billingPlaced)
+	})
+}
+
+// The manual lets an observer publish events without the permission to read the checkpoints of the groups.
+func TestAPublisherThatMayNotReadTheGroupsWaitsForNoDenial(t *testing.T) {
+	natstest.Heavy(t)
+	natstest.Bubble(t, func(t *testing.T) {
+		allowed := &server.SubjectPermission{Allow: []string{
+			"$SYS.REQ.USER.INFO", "$JS.API.STREAM.INFO.*", "$JS.API.DIRECT.GET.KV_catga_test", "$JS.API.STREAM.MSG.GET.KV_catga_test",
+			"catga.test.event.>",
+		}}
+		s := natstest.Memory(t, func(o *server.Options) {
+			o.Users = []*server.User{{Username: "owner"}, {Username: "shop", Permissions: &server.Permissions{Publish: allowed}}}
+		})
+		limits := map[string]cluster.StreamLimits{"events": {MaxBytes: 1 << 20}}
+		billing, _ := newBilling(t, s.Dial(t, nats.UserInfo("owner", "")), cluster.Config{Streams: limits})
+		check(t, billing.Join(t.Context()))
+		check(t, billing.Leave(t.Context()))
+
+		shop, err := cluster.New(s.Dial(t, nats.UserInfo("shop", "")), cluster.Config{Cluster: "test"})
+		check(t, err)
+		defer shop.Close()
+		check(t, shop.Observe(t.Context()))
+
+		began := time.Now()
+		_, err = publishPlaced(t.Context(), shop, 0, 200)
+		if took := time.Since(began); !errors.Is(err, cluster.ErrFull) || took > 15*time.Second {
+			t.Errorf("Publish() = %v after %v, want ErrFull after about 10 s", err, took)
+		}
+
+		makeEvict(t, billing)
+		began = time.Now()
+		mustPublishPlaced(t, shop, 0, 200)
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("publishing to a stream that evicts took %v, want no wait", took)
+		}
 	})
 }
 

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -159,6 +161,12 @@ func (s *Space) subjectOf(pattern string) string {
 
 // listSubscriptions reads the subscriptions to the cluster's own events. now is the time of the server.
 func (s *Space) listSubscriptions(ctx context.Context, now time.Time) (subs []subscription, err error) {
+	// A publisher may lack these permissions, and NATS reveals a denial only through a timeout.
+	needed := []string{access.GetMessage(s.groups.Names.Stream(wire.Keys)), access.GetMessage(s.stream)}
+	if !access.Allows(ctx, s.nc, needed...) {
+		return nil, fmt.Errorf("%w: allow this NATS user to publish to %s", natsio.ErrDenied, strings.Join(needed, " and "))
+	}
+
 	readers, err := s.groups.Readers(ctx)
 	if err != nil {
 		return nil, err
