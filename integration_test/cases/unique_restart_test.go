@@ -156,6 +156,29 @@ func TestSparedMailIsNotRepeatedAfterItsConsumerHasExpired(t *testing.T) {
 	})
 }
 
+// The consumer of an anonymous node expires after ten minutes, unless another node is running and removes it first.
+func TestSparedMailOfAnAnonymousNodeIsNotRepeatedAfterACrash(t *testing.T) {
+	natstest.Heavy(t)
+	clustertest.FakeTime(t, func(t *testing.T) {
+		c := clustertest.New(t)
+		register := func(n *cluster.Node) { cluster.Handle(n, accept[placed]) }
+		anonymous := cluster.Config{Metadata: map[string]string{"zone": "east"}}
+		n := c.Join(anonymous, register)
+		for i := range 10 {
+			check(t, n.Send(t.Context(), cluster.Any(cluster.Where("zone=east")), placed{N: i}, cluster.Unique(fmt.Sprint(i))))
+		}
+		time.Sleep(3 * time.Second) // A purge follows a message within about a second.
+		c.Kill(n.ID())
+		time.Sleep(11 * time.Minute) // The time is fake.
+
+		c.Join(anonymous, register)
+		time.Sleep(2 * time.Minute) // The successor looks for the mail of nodes that are gone.
+		if runs, letters := len(clustertest.Handled[placed](c)), c.DeadLetters(); runs != 10 || len(letters) > 0 {
+			t.Errorf("got %d runs and %d dead letters, want 10 and none", runs, len(letters))
+		}
+	})
+}
+
 func TestSettleIgnoresSparedMessages(t *testing.T) {
 	natstest.Heavy(t)
 	clustertest.FakeTime(t, func(t *testing.T) {

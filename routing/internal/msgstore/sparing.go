@@ -132,8 +132,8 @@ func (s *Store) FindSpared(ctx context.Context, queue string) (uint64, error) {
 	return young.Seq, nil
 }
 
-// RecordHandled notes in the marker of a queue that its messages up to a sequence are handled. A leaving node calls it,
-// because the consumer may expire before any node purges the spared messages.
+// RecordHandled notes in the marker of a queue that its messages up to a sequence are handled. A leaving or anonymous
+// node calls it, because the consumer may expire before any node purges the spared messages.
 func (s *Store) RecordHandled(ctx context.Context, queue string, seq uint64) error {
 	return s.storeMarker(ctx, s.names.IDMarkerSubject(queue), strconv.FormatUint(seq, 10))
 }
