@@ -44,7 +44,7 @@ const (
 
 	// The pings make a working server send something, so that silence reveals a broken connection (see silenceLimit).
 	// maxPings applies if the caller sets another interval. Otherwise, unanswered pings only have to catch a connection
-	// that receives but cannot send.
+	// that receives but cannot send, and that FollowQuorum cannot move to another server.
 	pingInterval           = 2 * time.Second
 	maxPings               = 2
 	maxPingsWhileReceiving = 15

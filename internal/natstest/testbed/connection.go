@@ -27,6 +27,7 @@ type connection struct {
 	severed      bool            // All further frames are lost.
 	lingers      bool            // One end does not learn that the other one is closed.
 	stalledUntil time.Time       // No frame is delivered earlier.
+	heldUntil    time.Time       // No frame reaches the server earlier.
 	lostReplies  map[string]bool // by subject
 }
 
@@ -167,6 +168,9 @@ func (c *connection) chooseArrival(direction *queue, size int) time.Time {
 	}
 	if direction == c.toServer && c.link.heldUntil.After(due) {
 		due = c.link.heldUntil
+	}
+	if direction == c.toServer && c.heldUntil.After(due) {
+		due = c.heldUntil
 	}
 	if c.stalledUntil.After(due) {
 		return c.stalledUntil

@@ -66,7 +66,7 @@ func listFaults() []Verb {
 
 // IsFault reports whether v is a fault rather than a call of the API.
 func (v Verb) IsFault() bool {
-	return v == Outage || v == Hold || v == Grow || v.IsServerFault() || slices.Contains(listFaults(), v)
+	return slices.Contains([]Verb{Outage, Hold, HoldConnections, Grow}, v) || v.IsServerFault() || slices.Contains(listFaults(), v)
 }
 
 // Creates reports whether v creates work.

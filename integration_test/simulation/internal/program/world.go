@@ -53,6 +53,8 @@ const (
 const (
 	// Hold is the fault that delays everything that one process sends, while the process keeps receiving.
 	Hold Verb = "hold"
+	// HoldConnections is like Hold, but spares new connections. Only saved cases use it.
+	HoldConnections Verb = "hold-connections"
 	// Resize is the operation that sets the size limit of the stream Op.Name to Op.Value MiB.
 	Resize Verb = "resize"
 	// HugeStream is the largest Op.Value of [Resize].
