@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/jobs"
 	"github.com/catga/catga-go/state"
@@ -55,7 +55,7 @@ const perRound = 100
 
 // shop is an application that uses every kind of stream.
 type shop struct {
-	url    string
+	dial   func() *nats.Conn
 	client *cluster.Node
 	stock  *state.Store[int]
 	rounds int
@@ -64,8 +64,8 @@ type shop struct {
 	handled map[any]bool
 }
 
-func newShop(t *testing.T, url string) *shop {
-	s := &shop{url: url, handled: map[any]bool{}}
+func newShop(t *testing.T, url string, opts ...nats.Option) *shop {
+	s := &shop{dial: func() *nats.Conn { return natstest.Dial(t, url, opts...) }, handled: map[any]bool{}}
 	s.client = s.newNode(t)
 	check(t, s.client.Observe(t.Context()))
 	var err error
@@ -75,7 +75,7 @@ func newShop(t *testing.T, url string) *shop {
 }
 
 func (s *shop) newNode(t *testing.T) *cluster.Node {
-	n, err := cluster.New(natstest.Dial(t, s.url), cluster.Config{Cluster: "shop", MaxBytes: 32 << 20})
+	n, err := cluster.New(s.dial(), cluster.Config{Cluster: "shop", MaxBytes: 32 << 20})
 	check(t, err)
 	t.Cleanup(func() { _ = n.Close() })
 	return n
@@ -247,52 +247,4 @@ func mirrorEveryStream(t *testing.T, n *cluster.Node) {
 		check(t, err)
 	}
 	time.Sleep(3 * time.Second) // A mirror answers once it has caught up, and does not announce that.
-}
-
-// A machine that fails without closing its connections keeps receiving a third of the direct gets.
-func TestSilentMachine(t *testing.T) {
-	c := natstest.StartPartitionable(t, 3)
-	s := newShop(t, c.Servers[0].URL())
-	s.startWorker(t)
-	s.storeRecords(t)
-	time.Sleep(5 * time.Second) // Followers begin to answer direct gets a while after a stream is created.
-	before := s.measure(t)
-	defer c.Partition(c.Servers[2], true)()
-	time.Sleep(10 * time.Second) // The others elect new leaders.
-	for name, after := range s.measure(t) {
-		t.Logf("%s: %v before, %v after", name, before[name], after)
-
-		limit := 2*before[name] + 500*time.Millisecond // The constant allows for a busy machine.
-		if _, isSearch := s.searches(t.Context())[name]; isSearch {
-			// The hedged requests multiply the CPU time of a search, whereas each unhedged loss would cost it a timeout.
-			limit = 4*before[name] + natsio.RequestTimeout
-		}
-		if after > limit {
-			natstest.Latef(t, "%s took %v, and only %v before the machine fell silent", name, after, before[name])
-		}
-	}
-}
-
-// measure returns the best of three times for each path and search.
-func (s *shop) measure(t *testing.T) map[string]time.Duration {
-	best := map[string]time.Duration{}
-	run := func(name string, work func()) {
-		start := time.Now()
-		work()
-		if took := time.Since(start); best[name] == 0 || took < best[name] {
-			best[name] = took
-		}
-	}
-	for range 3 {
-		for name, path := range s.paths(t.Context()) {
-			run(name, func() { s.awaitHandled(t, s.send(t, path)) })
-		}
-	}
-	time.Sleep(4 * time.Second) // Searches are throttled until the queues have been idle for a while.
-	for range 3 {
-		for name, search := range s.searches(t.Context()) {
-			run(name, func() { expectComplete(t, name, search) })
-		}
-	}
-	return best
 }

@@ -19,6 +19,8 @@ import (
 type Config struct {
 	// Dir is where the server stores its streams. If it is empty, they are in memory, and the server cannot restart.
 	Dir string
+	// Domain is the JetStream domain of a standalone server. With one, readers cannot rule out replicas, so they hedge.
+	Domain string
 	// Trace, if set, is called with every message that passes a link. It must not call a method of the link.
 	Trace func(link *Link, frame []byte, lost bool)
 }
@@ -145,6 +147,7 @@ func newOptions(name, dir string) *server.Options {
 func (s *Server) launch() error {
 	options := newOptions("testbed", s.cfg.Dir)
 	options.DontListen = true
+	options.JetStreamDomain = s.cfg.Domain
 	if s.cfg.Dir == "" {
 		// nats-server needs a directory while it starts, and its default is shared by all servers on the machine.
 		dir, err := os.MkdirTemp("", "catga-memory-")
