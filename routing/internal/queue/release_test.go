@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -137,6 +138,7 @@ func TestPredecessorsPullDoesNotDelayMail(t *testing.T) {
 
 					predecessor := must(l.js.Consumer(t.Context(), q.Stream(c.stream), q.Naming.NodeConsumer("a")))
 					must(predecessor.Fetch(64, jetstream.FetchMaxWait(4*time.Second)))
+					synctest.Wait() // Fetch does not wait for the server to accept the request.
 					send(t, q, c.to, "before")
 					l.check(q.Start(t.Context()))
 					time.Sleep(2 * time.Second) // The first release has taken effect.
