@@ -109,8 +109,14 @@ func TestMistakesWithSubscriptionsAreLogged(t *testing.T) {
 			})
 			if c.want != "" {
 				natstest.Eventually(t, "the mistake is logged", func() bool { return strings.Contains(log.String(), c.want) })
-			} else if nodes.Settle(); log.String() != "" {
-				t.Errorf("logged: %s", log)
+				return
+			}
+
+			nodes.Settle()
+			for line := range strings.Lines(log.String()) {
+				if !strings.Contains(line, "starved of CPU") { // That is true of a busy machine.
+					t.Errorf("logged: %s", line)
+				}
 			}
 		})
 	}
