@@ -264,6 +264,49 @@ func TestRangeSurvivesALeaderARestoreAndAPurge(t *testing.T) {
 	})
 }
 
+// A value moves to an earlier key while the reply to one request of a Range is lost.
+func TestRangeMissesNoKeyAfterALostReply(t *testing.T) {
+	natstest.Heavy(t)
+	natstest.Bubble(t, func(t *testing.T) {
+		srv, err := testbed.Start(t.Context(), testbed.Config{})
+		noError(t, err)
+		t.Cleanup(srv.Close)
+		writer := openNumbers(t, srv.Conn())
+		noError(t, setAll(t, writer, numbers{"a": 1, "k99": 2}))
+
+		for skip := 0; ; skip++ {
+			link := srv.NewLink(fmt.Sprint("reader-", skip))
+			reader := openNumbers(t, natstest.Dial(t, "", nats.InProcessServer(link)))
+			from, to := fmt.Sprint("k", 99-skip), fmt.Sprint("k", 98-skip)
+			moved := make(chan error, 1)
+			srv.SetTrap(testbed.Trap{
+				Link: link, Skip: skip, Effect: testbed.LoseReply,
+				Match: func(p testbed.Publish) bool { return strings.HasSuffix(p.Subject, bucket) },
+				OnStrike: func(*testbed.Link, testbed.Publish) {
+					moved <- writer.Transact(t.Context(), func(tx *state.Tx[int]) error {
+						tx.Delete(from)
+						tx.Set(to, 2)
+						return nil
+					})
+				},
+			})
+
+			got, err := toNumbers(reader.Range(t.Context(), state.Query{Limit: 10}))
+			if isMoment := maps.Equal(got, numbers{"a": 1, from: 2}) || maps.Equal(got, numbers{"a": 1, to: 2}); err != nil || !isMoment {
+				t.Fatalf("Range() = %v, %v after losing reply %d, want a and one of %s and %s", got, err, skip, from, to)
+			}
+			if len(moved) == 0 { // The call has no further request.
+				if skip < 2 {
+					t.Errorf("Range has made %d requests, want at least a listing and a read", skip)
+				}
+				return
+			}
+			noError(t, <-moved)
+			wantRange(t, reader, numbers{"a": 1, to: 2})
+		}
+	})
+}
+
 func TestLargeReadsAdaptToASlowLink(t *testing.T) {
 	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
