@@ -194,6 +194,7 @@ func TestSettleIgnoresSparedMessages(t *testing.T) {
 		check(t, first.Leave(t.Context()))
 		check(t, second.Pause("order.placed"))
 		check(t, second.Send(t.Context(), cluster.Key("ann"), placed{}))
+		time.Sleep(time.Second) // DropAll finds the message once the new dispatcher has read it.
 		_, err := second.Queued().DropAll(t.Context(), cluster.QueuedFilter{Key: "ann"})
 		check(t, err)
 		check(t, second.Resume("order.placed"))
