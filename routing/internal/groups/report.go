@@ -35,7 +35,7 @@ func (d *dispatcher) describe(k *key, l *line) waiting.Message {
 	failure := cmp.Or(l.failure, &waiting.Failure{Since: d.tookOver.UTC()}) // A checkpoint does not say when they began.
 	m := waiting.Message{
 		Kind: l.sub.kind, Stored: time.Unix(0, l.entries[0].stored).UTC(), Failure: *failure,
-		Entry: waiting.Entry{Seq: l.entries[0].seq, Failures: l.Failures, Assigned: k.running},
+		Seq: l.entries[0].seq, Failures: l.Failures, Assigned: k.running,
 	}
 	if l.RetryAt > 0 {
 		m.Due = d.clock.ToLocal(time.UnixMilli(l.RetryAt)).UTC() // See overview.ConvertTimes.

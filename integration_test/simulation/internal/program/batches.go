@@ -26,7 +26,7 @@ func (g *generator) addBatch() {
 	for range size {
 		op := Op{
 			Do: Start, Batch: first.Batch, Node: first.Node, Deadline: first.Deadline,
-			Spec: Spec{ID: fmt.Sprint("j", len(g.created)), Kind: JobPlain},
+			ID: fmt.Sprint("j", len(g.created)), Kind: JobPlain,
 		}
 		if !isCrowd {
 			op.Spec = g.chooseJob(op.ID, 0)
