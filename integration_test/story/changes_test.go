@@ -14,4 +14,9 @@ type change struct {
 	reason  string                 // why no program is worse off
 }
 
-var changes []change
+var changes = []change{{
+	only:    current,
+	pattern: startsWith(`[\w-]+: WARN a handler failed`),
+	shownBy: "standalone",
+	reason:  "a failed attempt is a warning once a minute for each kind, so that it is visible without a debug log",
+}}
