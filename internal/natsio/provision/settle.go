@@ -19,8 +19,12 @@ import (
 // Release f2933be1 has let the streams of listFixedStreams start small and grow. A starting node gives each of them the size
 // that a new one would get, and removes the metadata by which the nodes of that release enlarge it.
 
-// settleTimeout bounds the delay of a node's start.
-const settleTimeout = 10 * time.Second
+const (
+	// settleTimeout bounds the delay of a node's start.
+	settleTimeout = 10 * time.Second
+	// settleSpare is how many times its new size a stream must leave free. The plan leaves more, unless it could not measure.
+	settleSpare = 4
+)
 
 // settleFixedStreams does not fail, because the streams work as they are. The next node that starts tries again.
 func (a *provisioner) settleFixedStreams(ctx context.Context) {
@@ -112,7 +116,11 @@ func (a *provisioner) settleSize(ctx context.Context, info *jetstream.StreamInfo
 	}
 
 	old := info.Config
-	settled, err := Change{Cluster: a.Cluster, Edit: settle}.Apply(ctx, a.js, info)
+	change := Change{Cluster: a.Cluster, Edit: settle}
+	if size > old.MaxBytes {
+		change.spare = settleSpare * size
+	}
+	settled, err := change.Apply(ctx, a.js, info)
 	if errors.Is(err, ErrNoStorage) && size > old.MaxBytes {
 		return a.settleSize(ctx, info, size/2)
 	}
