@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/wire"
@@ -56,7 +57,7 @@ func (s *sweeper) runRound(ctx context.Context, u usage, need int64) bool {
 }
 
 func (s *sweeper) claimAndSweep(ctx context.Context, u usage, need int64) (progress bool, err error) {
-	if !s.bucket.mayRequest(ctx, "$JS.API.DIRECT.GET."+s.bucket.name()) {
+	if !s.bucket.mayRequest(ctx, "$JS.API.DIRECT.GET."+s.bucket.name(), access.DeleteMessage(s.bucket.name())) {
 		return false, nil
 	}
 	c, stored, err := s.bucket.readCursor(ctx)
