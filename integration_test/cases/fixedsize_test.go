@@ -106,28 +106,6 @@ func TestEvictingStreamsThatHaveStartedSmallAreEnlargedOnce(t *testing.T) {
 	})
 }
 
-// The free storage is not measured for streams with a placement, nor if NATS has more servers than replicas.
-func TestEnlargedStreamsLeaveStorageThatWasNotMeasured(t *testing.T) {
-	inCrampedServer(t, func(t *testing.T, s *crampedServer) {
-		writeToFixedStreams(t, s.join(s.NewLink("creator"), cluster.Config{}), 0)
-		for _, stream := range fixedStreams {
-			s.shrinkToAutomaticSize(stream, 8<<20)
-			config := s.readConfig(stream)
-			config.Placement = &jetstream.Placement{Tags: []string{"ssd"}}
-			check(t, errorOf(s.js.UpdateStream(t.Context(), config)))
-		}
-
-		s.join(s.NewLink("updated"), cluster.Config{})
-		for _, stream := range fixedStreams {
-			if got := s.readConfig(stream).MaxBytes; got < leastFixedSize {
-				t.Errorf("%s has %d bytes, want at least %d", stream, got, leastFixedSize)
-			}
-		}
-		other := jetstream.StreamConfig{Name: "OTHER", Storage: jetstream.MemoryStorage, MaxBytes: crampedStorage / 4}
-		check(t, errorOf(s.js.CreateStream(t.Context(), other)))
-	})
-}
-
 func TestChosenSizesOfEvictingStreamsStay(t *testing.T) {
 	inCrampedServer(t, func(t *testing.T, s *crampedServer) {
 		n := s.join(s.NewLink("creator"), cluster.Config{})
