@@ -28,7 +28,7 @@ var (
 
 // Flush gets the results of a leaving worker into a checkpoint, because no dispatcher can ask for them afterwards.
 type Flush struct {
-	// Check returns nil if the stored checkpoint records the results, and otherwise cluster.ErrNotRecorded, cluster.ErrSizeLimit or the
+	// Check returns nil if the stored checkpoint records the results, and otherwise [ErrNotRecorded], [ErrSizeLimit] or the
 	// error of NATS.
 	Check func(ctx context.Context) error
 	// Dispatch runs the dispatcher whenever this node gets its lock, until ctx is canceled. A dispatcher that has stopped
