@@ -73,19 +73,20 @@ func TestAStuckKeyDelaysNothingElse(t *testing.T) {
 }
 
 func TestAPausedSubscriptionDoesNotStallItsGroup(t *testing.T) {
-	natstest.Scenario(t)
-	t.Parallel()
-	c := clustertest.New(t)
-	n := c.Node("billing-1", func(n *cluster.Node) { on[placed]("billing")(n); on[paid]("billing")(n) })
-	check(t, n.PauseKind(t.Context(), "billing.on.order.placed"))
-	check(t, n.SendBatch(t.Context(), cluster.Subscribers(), slices.Repeat([]cluster.Message{placed{}}, 2500)))
-	check(t, n.Publish(t.Context(), paid{N: 1}))
-	expectEvents[paid](t, c, "billing 1")
-	expectEvents[placed](t, c)
-	check(t, n.ResumeKind(t.Context(), "billing.on.order.placed"))
-	if c.Settle(); len(clustertest.Handled[placed](c)) != 2500 {
-		natstest.Violationf(t, "%d of 2500 events were handled", len(clustertest.Handled[placed](c)))
-	}
+	natstest.Heavy(t)
+	natstest.Bubble(t, func(t *testing.T) {
+		c := clustertest.New(t)
+		n := c.Node("billing-1", func(n *cluster.Node) { on[placed]("billing")(n); on[paid]("billing")(n) })
+		check(t, n.PauseKind(t.Context(), "billing.on.order.placed"))
+		check(t, n.SendBatch(t.Context(), cluster.Subscribers(), slices.Repeat([]cluster.Message{placed{}}, 2500)))
+		check(t, n.Publish(t.Context(), paid{N: 1}))
+		expectEvents[paid](t, c, "billing 1")
+		expectEvents[placed](t, c)
+		check(t, n.ResumeKind(t.Context(), "billing.on.order.placed"))
+		if c.Settle(); len(clustertest.Handled[placed](c)) != 2500 {
+			natstest.Violationf(t, "%d of 2500 events were handled", len(clustertest.Handled[placed](c)))
+		}
+	})
 }
 
 func TestClusterLimitCountsTheWholeGroup(t *testing.T) {
