@@ -70,19 +70,28 @@ func seedStandalone(t *testing.T, cfg Config) {
 	}
 	for i := range seededTimers {
 		due := time.Now().Add(time.Duration(i) * 20 * time.Millisecond)
-		must(js.Publish(ctx, fmt.Sprint("t.waiting.", i), nil, jetstream.WithScheduleAt(due), jetstream.WithScheduleTarget("t.due")))
+		target := jetstream.WithScheduleTarget(fmt.Sprint("t.due.", i))
+		must(js.Publish(ctx, fmt.Sprint("t.waiting.", i), nil, jetstream.WithScheduleAt(due), target))
 	}
 }
 
-// checkGrown checks that a cluster has the data of seedStandalone, with that many messages.
+// checkGrown is checkNothingLost, and also checks that no timer has fired twice.
 func checkGrown(t *testing.T, nc *nats.Conn, messages uint64) {
+	t.Helper()
+	if firings := checkNothingLost(t, nc, messages); firings != seededTimers {
+		natstest.Violationf(t, "%d timers have fired %d times", seededTimers, firings)
+	}
+}
+
+// checkNothingLost checks that a cluster has the data of seedStandalone, with that many messages.
+func checkNothingLost(t *testing.T, nc *nats.Conn, messages uint64) (firings uint64) {
 	t.Helper()
 	js := jetStream(t, nc)
 	read := func(name string) (info *jetstream.StreamInfo) {
 		natstest.Eventually(t, name+" has a leader", func() bool {
 			s, err := js.Stream(within(t, time.Second), name)
 			if err == nil {
-				info, err = s.Info(within(t, time.Second), jetstream.WithSubjectFilter(">"))
+				info, err = s.Info(within(t, time.Second), jetstream.WithSubjectFilter("t.due.*"))
 			}
 			return err == nil && info.Cluster.Leader != ""
 		})
@@ -97,12 +106,12 @@ func checkGrown(t *testing.T, nc *nats.Conn, messages uint64) {
 	var timers jetstream.StreamState
 	defer func() {
 		if t.Failed() {
-			t.Logf("%d of %d timers are due, in %d messages", timers.Subjects["t.due"], seededTimers, timers.Msgs)
+			t.Logf("%d of %d timers are due, in %d messages", len(timers.Subjects), seededTimers, timers.Msgs)
 		}
 	}()
 	natstest.Eventually(t, "all timers are due", func() bool {
 		timers = read(timersStream).State
-		return timers.Subjects["t.due"] == seededTimers
+		return len(timers.Subjects) == seededTimers
 	})
 
 	var consumer *jetstream.ConsumerInfo
@@ -120,6 +129,7 @@ func checkGrown(t *testing.T, nc *nats.Conn, messages uint64) {
 		consumer = c.CachedInfo()
 		return consumer.NumAckPending == 1 && consumer.NumPending == messages-2
 	})
+	return timers.Msgs
 }
 
 // logFunc receives the lines of a log.

@@ -79,7 +79,7 @@ func TestGrowSurvivesCrashes(t *testing.T) {
 		"Start has returned",
 	} {
 		for _, all := range []bool{false, true} {
-			t.Run(fmt.Sprint(point, ", all=", all), func(t *testing.T) {
+			t.Run(nameCrash(point, all), func(t *testing.T) {
 				t.Parallel()
 				fillWithCrash(t, growingConfigs(t, "key"), point, all)
 			})
@@ -99,7 +99,7 @@ func TestRestoreFromSurvivesCrashes(t *testing.T) {
 		"Start has returned",
 	} {
 		for _, all := range []bool{false, true} {
-			t.Run(fmt.Sprint(point, ", all=", all), func(t *testing.T) {
+			t.Run(nameCrash(point, all), func(t *testing.T) {
 				t.Parallel()
 				cfgs := restoringConfigs(t, 3, new(lineLog))
 				for i := range cfgs {
@@ -110,6 +110,11 @@ func TestRestoreFromSurvivesCrashes(t *testing.T) {
 			})
 		}
 	}
+}
+
+// nameCrash omits the dollar sign, because the name is part of CATGA_DIR, where it would look like a variable.
+func nameCrash(point string, crashAll bool) string {
+	return fmt.Sprint(strings.ReplaceAll(point, "$", ""), ", all=", crashAll)
 }
 
 func fillWithCrash(t *testing.T, cfgs []Config, point string, crashAll bool) {
@@ -148,5 +153,5 @@ func fillWithCrash(t *testing.T, cfgs []Config, point string, crashAll bool) {
 		t.Fatalf("no server has logged %q", point)
 	}
 	kills[0]()
-	checkGrown(t, natstest.Dial(t, ready[1]), seededMessages)
+	checkNothingLost(t, natstest.Dial(t, ready[1]), seededMessages) // After a kill, NATS can fire a timer again, which nodes ignore.
 }
