@@ -391,6 +391,7 @@ func TestHistoryKeepsThePeakOfAPause(t *testing.T) {
 		sendFor(43)
 		wantPeaks("during the pause", 400, 473)
 		s.must(worker.Resume("job"))
+		s.wait(100 * time.Millisecond) // Otherwise the next messages could join the peak.
 		sendFor(15)
 		wantPeaks("after the pause", 440, 473)
 	})
