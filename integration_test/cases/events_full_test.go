@@ -546,3 +546,14 @@ func TestUpgradeMakesEventsRefuse(t *testing.T) {
 		}
 	})
 }
+
+// newBilling returns a node that has not joined, and the channel to which it sends the numbers of its events.
+func newBilling(t *testing.T, nc *nats.Conn, cfg cluster.Config) (*cluster.Node, chan int) {
+	cfg.Cluster = "test"
+	n, err := cluster.New(nc, cfg)
+	check(t, err)
+	t.Cleanup(func() { _ = n.Close() })
+	got := make(chan int, 10_000)
+	cluster.Subscribe(n, "billing", func(_ context.Context, m *cluster.Msg[placed]) error { got <- m.Body.N; return nil })
+	return n, got
+}
