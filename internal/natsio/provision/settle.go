@@ -96,12 +96,25 @@ func (a *provisioner) settleSizes(ctx context.Context, unsettled []*jetstream.St
 
 	var errs []error
 	for i, info := range unsettled {
-		errs = append(errs, a.settleSize(ctx, info, min(p.sizes[info.Config.Name], wanted[i].MaxBytes)))
+		errs = append(errs, a.settleSizeThatFits(ctx, info, min(p.sizes[info.Config.Name], wanted[i].MaxBytes)))
 	}
 	return errors.Join(errs...)
 }
 
-// settleSize gives a stream a permanent size, or a fraction of it if the storage is missing. It never shrinks the stream.
+// settleSizeThatFits halves a size until NATS has the storage for it.
+func (a *provisioner) settleSizeThatFits(ctx context.Context, info *jetstream.StreamInfo, size int64) error {
+	err := a.settleSize(ctx, info, size)
+	if errors.Is(err, ErrNoStorage) && isReplicated(info) {
+		natsio.Sleep(ctx, usageReportDelay) // The deleted probe of the previous stream may still count as reserved.
+	}
+	for errors.Is(err, ErrNoStorage) && size > info.Config.MaxBytes {
+		size /= 2
+		err = a.settleSize(ctx, info, size)
+	}
+	return err
+}
+
+// settleSize gives a stream a permanent size. It never shrinks the stream.
 func (a *provisioner) settleSize(ctx context.Context, info *jetstream.StreamInfo, size int64) error {
 	isOurs := false
 	settle := func(have *jetstream.StreamInfo, want *jetstream.StreamConfig) error {
@@ -121,9 +134,6 @@ func (a *provisioner) settleSize(ctx context.Context, info *jetstream.StreamInfo
 		change.spare = settleSpare * size
 	}
 	settled, err := change.Apply(ctx, a.js, info)
-	if errors.Is(err, ErrNoStorage) && size > old.MaxBytes {
-		return a.settleSize(ctx, info, size/2)
-	}
 	if err == nil && isOurs {
 		a.Log.Info("a stream that has started small now has its final size",
 			"stream", old.Name, "from", old.MaxBytes, "to", settled.Config.MaxBytes)
