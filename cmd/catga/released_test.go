@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -116,7 +117,8 @@ func TestReleasedOutputAndExitCodes(t *testing.T) {
 		placeholders["SEQ"] = fmt.Sprint(letter.Seq)
 	}
 	record("failing", "status", "status --critical", "doctor")
-	record("failing", "call price {}", "work") // A kind is idle a few seconds after its last call.
+	record("failing", "call price {}")
+	whileBusy(t, node, func() { record("failing", "work") })
 	record("failing", "work job", "dead", "dead ls --kind job --since 1h", "dead show SEQ",
 		"dead drop SEQ", "dead drop SEQ --yes", "pause job", "dead replay --kind job --per-second 100 -y",
 		"resume job --node a")
@@ -191,7 +193,7 @@ func findQueued(t *testing.T, node *cluster.Node, f cluster.QueuedFilter) string
 }
 
 // startReleasedFixture starts a cluster of one node, which has a schedule, leads an election, answers "price" and
-// turns every "job" into a dead letter. setup can add handlers.
+// turns every "job" except inStock into a dead letter. setup can add handlers.
 func startReleasedFixture(t *testing.T, setup func(*cluster.Node)) (url string, node *cluster.Node) {
 	t.Helper()
 	srv, err := embedded.Start(t.Context(), embedded.Config{Addr: "127.0.0.1:0"})
@@ -206,7 +208,10 @@ func startReleasedFixture(t *testing.T, setup func(*cluster.Node)) (url string, 
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = node.Close() })
-	node.HandleRaw("job", func(context.Context, *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
+	node.HandleRaw("job", func(_ context.Context, m *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
+		if string(m.Body.Data) == inStock {
+			return cluster.Raw{}, nil
+		}
 		return cluster.Raw{}, cluster.Permanent(errors.New("out of stock"))
 	})
 	cluster.HandleCall(node, func(context.Context, *cluster.Msg[priceRequest]) (int, error) { return 42, nil })
@@ -231,6 +236,38 @@ type priceRequest struct{}
 
 func (priceRequest) Kind() string { return "price" }
 func (priceRequest) Returns(int)  {}
+
+// inStock is the body of a "job" that succeeds.
+const inStock = `{"in_stock":true}`
+
+// whileBusy keeps "job" and "price" at work while f runs, because a kind is idle a few seconds after its last message.
+func whileBusy(t *testing.T, node *cluster.Node, f func()) {
+	t.Helper()
+	work := func() {
+		sendErr := node.Send(t.Context(), cluster.Any(), cluster.Raw{Name: "job", Data: []byte(inStock)})
+		_, callErr := cluster.Call(t.Context(), node, cluster.Any(), priceRequest{})
+		if err := errors.Join(sendErr, callErr); err != nil {
+			t.Error(err)
+		}
+	}
+	work()
+
+	done := make(chan struct{})
+	var worker sync.WaitGroup
+	defer worker.Wait()
+	defer close(done)
+	worker.Go(func() {
+		for {
+			select {
+			case <-done:
+				return
+			case <-time.After(100 * time.Millisecond):
+				work()
+			}
+		}
+	})
+	f()
+}
 
 func awaitDeadLetters(t *testing.T, node *cluster.Node, n int) {
 	t.Helper()
