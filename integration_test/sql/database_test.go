@@ -60,7 +60,13 @@ func onEach(t *testing.T, test func(t *testing.T, db *database)) {
 
 func newSQLite(t *testing.T) *database {
 	file := filepath.Join(t.TempDir(), "test.db")
-	return opened(t, source{"sqlite3", "file:" + file + "?_txlock=immediate&_busy_timeout=10000&_journal_mode=WAL&_sync=FULL"})
+	db := opened(t, source{"sqlite3", "file:" + file + "?_txlock=immediate&_busy_timeout=10000&_journal_mode=WAL&_sync=FULL"})
+
+	// The first connection switches the file to WAL. If two do that concurrently, one can fail despite the busy timeout.
+	if err := db.PingContext(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return db
 }
 
 var databases atomic.Int32
