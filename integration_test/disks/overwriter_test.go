@@ -196,9 +196,7 @@ func runRestlessJobs(ctx context.Context, js jetstream.JetStream) {
 		started[wire.JobKey(id)] = 1
 		items = append(items, jobs.BatchItem{ID: id, Message: reminder{}})
 	}
-	starting, cancel := context.WithTimeout(ctx, patience) // Each write has its own sync, and the first jobs already compete.
-	defer cancel()
-	must(0, jobs.StartBatch(starting, node, items))
+	must(0, jobs.StartBatch(ctx, node, items))
 	natstest.Report(versionReport{started, true})
 	select {}
 }
