@@ -17,7 +17,7 @@ func TestMain(m *testing.M) {
 
 func TestBothSidesHaveAFigure(t *testing.T) {
 	natstest.Scenario(t)
-	s := &Suite{sample: 100 * time.Millisecond, orders: 1000, servers: func() int { return 1 }}
+	s := &Suite{sample: 100 * time.Millisecond, servers: func() int { return 1 }}
 	out := bench.NewPrinter(&bytes.Buffer{}, true)
 	cases := []string{
 		"read_1", "swap_1", "transaction_1", "shared_read_1", "watch_1", "lock_1", "handover_2", "page_1",
