@@ -70,8 +70,8 @@ type Record struct {
 	Input Input `json:"input,omitzero"`
 	// Digests identify the job's message as its sender and its handlers have seen it, which differ if their types do.
 	Digests []string `json:"digests,omitempty"`
-	// StartedBy is empty if an earlier release has written the record.
-	StartedBy Origin `json:"started_by,omitempty"`
+	// StartedBy is empty if an earlier release has written the record. Its stored name is short because every job has it.
+	StartedBy Origin `json:"by,omitempty"`
 	// Key is the ordering key of the job's message.
 	Key string `json:"key,omitempty"`
 	// Sent is when the message of the last run was sent, in Unix milliseconds, if that message has no incarnation.
