@@ -3,7 +3,9 @@ package filestore
 import (
 	"bytes"
 	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -145,5 +147,37 @@ func TestConsumerCanBeCreatedOverAnyRemainsOfItsDeletion(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// nats-server stages the key and the configuration of a new consumer, writes the checksum, and then renames the staged files.
+func TestInterruptedCreationOfAConsumerRaisesNoAlarm(t *testing.T) {
+	natstest.Scenario(t)
+	create := func(js jetstream.JetStream) {
+		must(js.CreateConsumer(t.Context(), "S", jetstream.ConsumerConfig{Durable: "c"}))
+	}
+	for _, files := range [][]string{
+		{"meta.key.new"},
+		{"meta.key.new", "meta.inf.new.tmp"},
+		{"meta.key.new", "meta.inf.new"},
+		{"meta.key.new", "meta.inf.new", "meta.sum"},
+		{"meta.key", "meta.inf.new", "meta.sum"},
+	} {
+		dir := t.TempDir()
+		s := fillStore(t, dir, "secret", jetstream.StreamConfig{}, 1, 5)
+		useServer(t, dir, "secret", create)
+
+		consumer, finished := s.resolve(streamsDir+"/S/obs/c"), filepath.Join(t.TempDir(), "finished")
+		must(0, os.Rename(consumer, finished))
+		must(0, os.Mkdir(consumer, 0o700))
+		for _, file := range files {
+			finalName, _, _ := strings.Cut(file, stagedSuffix)
+			must(0, os.Rename(filepath.Join(finished, finalName), filepath.Join(consumer, file)))
+		}
+
+		if settled := must(s.SettleInterruptedChanges("i")); len(settled) > 0 || isDamaged(t, s) {
+			t.Errorf("with %v: got the repairs %v or damage, want neither", files, settled)
+		}
+		useServer(t, dir, "secret", create)
 	}
 }
