@@ -196,7 +196,9 @@ func runRestlessJobs(ctx context.Context, js jetstream.JetStream) {
 		started[wire.JobKey(id)] = 1
 		items = append(items, jobs.BatchItem{ID: id, Message: reminder{}})
 	}
+	must(0, node.Pause(reminder{}.Kind())) // The first jobs would compete with the remaining starts for the disk.
 	must(0, jobs.StartBatch(ctx, node, items))
+	must(0, node.Resume(reminder{}.Kind()))
 	natstest.Report(versionReport{started, true})
 	select {}
 }
