@@ -128,6 +128,7 @@ func newServer(driver, program string, args ...string) (*server, error) {
 func (s *server) command(program string, args []string) *exec.Cmd {
 	cmd := exec.Command(program, strings.Split(strings.ReplaceAll(strings.Join(args, "\n"), "DIR", s.dir), "\n")...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = s.dir, &s.log, &s.log
+	cmd.Env = append(cmd.Environ(), "TMPDIR="+s.dir) // A starting MySQL deletes the temporary tables of any server there.
 	endWithTest(cmd)
 	return cmd
 }
