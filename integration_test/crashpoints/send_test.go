@@ -11,8 +11,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 	stores "github.com/catga/catga-go/state"
@@ -65,6 +68,10 @@ func (p *program) withRelay(ctx context.Context, use func(*cluster.Node, *stores
 func changeAndSend(value string) func(*program, context.Context) error {
 	return func(p *program, ctx context.Context) error {
 		return p.withRelay(ctx, func(node *cluster.Node, store *stores.Store[string]) error {
+			if err := createTopics(ctx, node); err != nil {
+				return err
+			}
+
 			first := must(node.Pack(ctx, cluster.Topic(topicName), notice{value + "a"}))
 			second := must(node.Pack(ctx, cluster.Topic(topicName), notice{value + "b"}))
 			_, err := store.UpdateMany(ctx, []string{"k"}, func(values map[string]string) error {
@@ -74,6 +81,13 @@ func changeAndSend(value string) func(*program, context.Context) error {
 			return err
 		})
 	}
+}
+
+// createTopics creates the stream of the topics with a longer deduplication window. A state can start many minutes after
+// its capture, and the relay would then repeat its rows outside the default window.
+func createTopics(ctx context.Context, node *cluster.Node) error {
+	config := provision.Config("shop", wire.Topics, jetstream.StreamConfig{AllowDirect: true, AllowAtomicPublish: true, Duplicates: time.Hour})
+	return provision.Ensure(ctx, node.Conn(), provision.Options{Cluster: "shop"}, config)
 }
 
 // readSent lets a relay finish, and then returns the value and the topic.
