@@ -2,6 +2,7 @@ package peering
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/catga/catga-go/embedded/internal/instance"
@@ -17,7 +18,7 @@ type RouteCheck struct {
 }
 
 // ListUnrouted returns the names of those servers. Only a probe tells a server without any route from one that is down. A
-// server that does not answer it in time is left out, so that a lost machine hardly delays a start.
+// server that has never answered one in time is left out, so that a lost machine hardly delays a start.
 func (c *RouteCheck) ListUnrouted(ctx context.Context, i *instance.Instance) []string {
 	isComplete := i.CountServers() >= max(i.Spec.Servers, i.Metadata().Size) && !i.LacksRoutes()
 	if isComplete {
@@ -25,11 +26,20 @@ func (c *RouteCheck) ListUnrouted(ctx context.Context, i *instance.Instance) []s
 	}
 
 	if time.Since(c.searchedAt) >= sightingAge {
-		ctx, cancel := context.WithTimeout(ctx, contactTimeout)
-		defer cancel()
-
-		c.running = Discover(ctx, i.Spec).ListRunning()
-		c.searchedAt = time.Now()
+		c.search(ctx, i.Spec)
 	}
 	return i.ListUnrouted(c.running)
+}
+
+func (c *RouteCheck) search(ctx context.Context, spec instance.Spec) {
+	deadline := time.Now().Add(contactTimeout)
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+
+	running := Discover(ctx, spec).ListRunning()
+	if !time.Now().Before(deadline) { // A timeout does not show that a server has stopped.
+		running = append(running, c.running...)
+		slices.Sort(running)
+	}
+	c.running, c.searchedAt = slices.Compact(running), time.Now()
 }
