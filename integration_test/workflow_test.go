@@ -5,9 +5,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
@@ -63,17 +66,38 @@ func finishReview(t *testing.T, n *cluster.Node, id string) {
 	}
 }
 
+// The test needs fake time, because a node looks a stream up if a direct get is slow, which is a violation too.
 func TestPermissionsAndProvisioningForWaits(t *testing.T) {
-	t.Parallel()
+	natstest.Heavy(t)
+	natstest.Bubble(t, testPermissionsAndProvisioningForWaits)
+}
+
+func testPermissionsAndProvisioningForWaits(t *testing.T) {
 	current := grants(t, cluster.Config{Cluster: "shop", Node: "orders-1", NoProvision: true})
 	restricted := current
 	restricted.Publish = slices.DeleteFunc(slices.Clone(current.Publish), func(s string) bool {
 		return strings.Contains(s, "WAITS") && !strings.Contains(s, "DIRECT.GET") // Join requires that one.
 	})
-	srv := natstest.Start(t, natstest.ConfigText(fmt.Sprintf("authorization { users: [\n{user: operator, password: pw}\n"+
-		"{user: restricted, password: pw, %s}\n{user: current, password: pw, %s}\n] }", restricted, current)))
+	srv := natstest.Memory(t, func(o *server.Options) {
+		err := o.ProcessConfigString(fmt.Sprintf("authorization { users: [\n{user: operator, password: pw}\n"+
+			"{user: restricted, password: pw, %s}\n{user: current, password: pw, %s}\n] }", restricted, current))
+		if err != nil {
+			t.Fatal(err)
+		}
+		o.JetStreamMaxStore = 1 << 40
+	})
+	if err := srv.Server.GlobalAccount().UpdateJetStreamLimits(nil); err != nil { // The documented streams are on disk.
+		t.Fatal(err)
+	}
+
+	var violation atomic.Pointer[error]
+	noteViolation := nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) {
+		if strings.Contains(err.Error(), "WAITS") {
+			violation.Store(&err)
+		}
+	})
 	dial := func(user string) *nats.Conn {
-		return natstest.Dial(t, srv.URL(), nats.UserInfo(user, "pw"), nats.CustomInboxPrefix("_INBOX_orders-1"))
+		return srv.Dial(t, nats.UserInfo(user, "pw"), nats.CustomInboxPrefix("_INBOX_orders-1"), noteViolation)
 	}
 	operator := dial("operator")
 	addStreams(t, operator)
@@ -83,10 +107,14 @@ func TestPermissionsAndProvisioningForWaits(t *testing.T) {
 
 	n := joinReviewer(t, dial("restricted"), true)
 	startReview(t, n, "no wait", review{-1}, "slept")
-	if strings.Contains(srv.Log(), "WAITS") {
-		t.Errorf("the missing permissions cause a violation although no job waits:\n%s", srv.Log())
+	synctest.Wait()
+	if err := violation.Load(); err != nil {
+		t.Errorf("the missing permissions cause a violation although no job waits: %v", *err)
 	}
 	startReview(t, n, "denied", review{}, "$JS.API.STREAM.INFO.catga_shop_WAITS")
+	if synctest.Wait(); violation.Load() == nil {
+		t.Error("a job that waits causes no violation")
+	}
 	if err := n.Leave(bounded(t)); err != nil {
 		t.Fatal(err)
 	}
