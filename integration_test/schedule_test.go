@@ -99,28 +99,29 @@ func TestSchedule(t *testing.T) {
 
 // The new times of a schedule count at once, also if some of them are old ones.
 func TestChangedSchedule(t *testing.T) {
-	w := newWorld(t)
-	sent := make(chan time.Time, 100)
-	n := w.join(t, "n", func(n *cluster.Node) {
-		cluster.Handle(n, func(_ context.Context, m *cluster.Msg[note]) error {
-			sent <- m.Sent
-			return nil
+	natstest.Bubble(t, func(t *testing.T) {
+		sent := make(chan time.Time, 100)
+		n := clustertest.New(t).Join(cluster.Config{Node: "n"}, func(n *cluster.Node) {
+			cluster.Handle(n, func(_ context.Context, m *cluster.Msg[note]) error {
+				sent <- m.Sent
+				return nil
+			})
 		})
-	})
-	if err := n.Schedule(bounded(t), "test", "*/2 * * * * *", note{}); err != nil {
-		t.Fatal(err)
-	}
-	last := receive(t, sent, "the first one") // the next one would be due after two seconds
-	if err := n.Schedule(bounded(t), "test", "* * * * * *", note{}); err != nil {
-		t.Fatal(err)
-	}
-	for range 2 {
-		now := receive(t, sent, "the next one")
-		if d := now.Sub(last).Round(time.Second); d != time.Second {
-			t.Errorf("%v passed between two messages", d)
+		if err := n.Schedule(bounded(t), "test", "*/2 * * * * *", note{}); err != nil {
+			t.Fatal(err)
 		}
-		last = now
-	}
+		last := receive(t, sent, "the first one") // the next one would be due after two seconds
+		if err := n.Schedule(bounded(t), "test", "* * * * * *", note{}); err != nil {
+			t.Fatal(err)
+		}
+		for range 2 {
+			now := receive(t, sent, "the next one")
+			if d := now.Sub(last).Round(time.Second); d != time.Second {
+				t.Errorf("%v passed between two messages", d)
+			}
+			last = now
+		}
+	})
 }
 
 // A schedule runs at the time that its author means, in all ways to write it. Fake time begins on a Saturday, at
