@@ -7,8 +7,8 @@ import (
 	"github.com/catga/catga-go/state"
 )
 
+// This test is not parallel: with the race detector, its first transaction needs 2 s of CPU time within the 10 s of a call.
 func TestStateRmDeletesAPrefix(t *testing.T) {
-	t.Parallel()
 	s := newShop(t)
 	orders := openShopStore[int](t, s, "orders")
 	for batch := range 3 {
