@@ -37,8 +37,8 @@ func TestSchedule(t *testing.T) {
 			}
 		}
 	}
-	declare("each second", "* * * * * *")
 	ids, begin := map[string]bool{}, time.Now()
+	declare("each second", "* * * * * *")
 	for range 3 {
 		one := receive(t, got, "a message")
 		if ids[one.id] || one.text != "each second" {
@@ -47,7 +47,7 @@ func TestSchedule(t *testing.T) {
 		ids[one.id] = true
 		declare("each second", "* * * * * *")
 	}
-	if took := time.Since(begin); took < time.Second {
+	if took := time.Since(begin); took < 2*time.Second {
 		t.Errorf("three messages in %v", took)
 	}
 
