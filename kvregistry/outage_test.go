@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/natstest/testbed"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // joinFleet returns members that each hold a lock, and the contexts of their terms.
@@ -160,6 +162,48 @@ func TestViewRecoversFromTheOutageOfALargeCluster(t *testing.T) {
 		time.Sleep(7 * time.Second) // The next renewal has begun by then.
 		if isStale := nodes[0].View().Stale; isStale || reads.Load() > 10 {
 			s.t.Errorf("Stale = %t after %d reads, want false after at most 10", isStale, reads.Load())
+		}
+	})
+}
+
+// The first node to rewrite its record must leave the others time to rewrite theirs.
+func TestLostRecordsEndNoSlowMember(t *testing.T) {
+	runSite(t, func(s site) {
+		fast, slow := s.join(Config{Node: "fast"}), s.join(Config{Node: "slow"})
+		time.Sleep(pollInterval - 100*time.Millisecond) // The time is fake.
+		go func() {
+			for e := range fast.Watch(s.t.Context()) {
+				if e.Kind == Lost {
+					s.t.Errorf("got the event %v", e)
+				}
+			}
+		}()
+
+		js, err := jetstream.New(s.server.Conn())
+		s.must(err)
+		slow.link.Hold(time.Second)
+		s.must(js.DeleteStream(s.t.Context(), wire.Cluster("test").Stream(wire.Members)))
+
+		time.Sleep(time.Minute)
+		view := fast.View()
+		if m, _ := view.Member("slow"); view.Stale || m.State != Online {
+			s.t.Errorf("got the view %+v, want a fresh one with both members", view)
+		}
+	})
+}
+
+func TestLoneMemberRecoversFromLostRecordsAtOnce(t *testing.T) {
+	runSite(t, func(s site) {
+		n := s.join(Config{Node: "alone"})
+		time.Sleep(pollInterval - 100*time.Millisecond) // The time is fake.
+		js, err := jetstream.New(s.server.Conn())
+		s.must(err)
+		s.must(js.DeleteStream(s.t.Context(), wire.Cluster("test").Stream(wire.Members)))
+
+		before := n.View().Revision
+		time.Sleep(time.Second)
+		if view := n.View(); view.Stale || view.Revision == before {
+			s.t.Errorf("got the view %+v, want a fresh one with the rewritten record", view)
 		}
 	})
 }
