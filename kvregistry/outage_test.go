@@ -184,7 +184,7 @@ func TestLostRecordsEndNoSlowMember(t *testing.T) {
 		slow.link.Hold(time.Second)
 		s.must(js.DeleteStream(s.t.Context(), wire.Cluster("test").Stream(wire.Members)))
 
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // The time is fake.
 		view := fast.View()
 		if m, _ := view.Member("slow"); view.Stale || m.State != Online {
 			s.t.Errorf("got the view %+v, want a fresh one with both members", view)
@@ -201,7 +201,7 @@ func TestLoneMemberRecoversFromLostRecordsAtOnce(t *testing.T) {
 		s.must(js.DeleteStream(s.t.Context(), wire.Cluster("test").Stream(wire.Members)))
 
 		before := n.View().Revision
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // The time is fake.
 		if view := n.View(); view.Stale || view.Revision == before {
 			s.t.Errorf("got the view %+v, want a fresh one with the rewritten record", view)
 		}
