@@ -3,6 +3,7 @@ package kvregistry
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -171,13 +172,18 @@ func TestLostRecordsEndNoSlowMember(t *testing.T) {
 	runSite(t, func(s site) {
 		fast, slow := s.join(Config{Node: "fast"}), s.join(Config{Node: "slow"})
 		time.Sleep(pollInterval - 100*time.Millisecond) // The time is fake.
-		go func() {
-			for e := range fast.Watch(s.t.Context()) {
+
+		ctx, cancel := context.WithCancel(s.t.Context())
+		var watching sync.WaitGroup
+		defer watching.Wait()
+		defer cancel()
+		watching.Go(func() {
+			for e := range fast.Watch(ctx) {
 				if e.Kind == Lost {
 					s.t.Errorf("got the event %v", e)
 				}
 			}
-		}()
+		})
 
 		js, err := jetstream.New(s.server.Conn())
 		s.must(err)
