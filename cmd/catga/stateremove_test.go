@@ -7,7 +7,7 @@ import (
 	"github.com/catga/catga-go/state"
 )
 
-// This test is not parallel: with the race detector, its first transaction needs 2 s of CPU time within the 10 s of a call.
+// This test is not parallel: with the race detector, other tests could starve its large transactions until they time out.
 func TestStateRmDeletesAPrefix(t *testing.T) {
 	s := newShop(t)
 	orders := openShopStore[int](t, s, "orders")
