@@ -54,21 +54,23 @@ func TestConcurrentRelaysKeepTheLastReminder(t *testing.T) {
 	})
 }
 
-// The relay crashes at each of its writes, and its successor comes after the deduplication window.
+// The relay crashes after each of its writes, and its successor comes after the deduplication window. A crash before a write
+// would leave the row of a sent reminder only by chance, because the relay sends to both subjects concurrently.
 func TestLateRelayRevivesNoReminder(t *testing.T) {
 	natstest.Heavy(t)
 	hasRepeated := false
-	for write, isKilled := 1, true; isKilled; write++ {
+	for write, isLost := 1, true; isLost; write++ {
 		runWithWorker(t, func(t *testing.T, c *clustertest.Cluster, worker *cluster.Node) {
 			s := openShop(t, c.Node("seller", nil))
 			reminder, plain := s.remind("cart", "canceled"), s.send(cluster.Any(), "plain")
 			c.SetLatency(time.Millisecond)
 			s.mustAdd("warm-up", s.send(cluster.Any(), "plain"))
 
-			killed := c.KillAtWrite("seller", write)
+			lost := c.LoseReply("seller", write)
 			_ = s.add("cart", reminder, plain)
 			time.Sleep(time.Second) // The relay reaches the write.
-			isKilled = killed()
+			isLost = lost()
+			c.Kill("seller")
 			err := worker.Cancel(t.Context(), "cart")
 			if errors.Is(err, cluster.ErrNotDelayed) {
 				openShop(t, worker)
