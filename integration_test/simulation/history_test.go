@@ -46,6 +46,7 @@ type history struct {
 	marks   []mark
 	faults  []fault
 	repairs []repair
+	skips   []skip
 	backups []*backup
 	probes  []probe
 	final   snapshot
@@ -201,6 +202,12 @@ func (f fault) strikes(node string) bool { return f.node == "" || f.node == node
 type repair struct {
 	id string
 	at duration
+}
+
+// skip is a tick that a member has skipped because of SkipIfBusy.
+type skip struct {
+	schedule string
+	at       duration
 }
 
 // snapshot is what the cluster says about itself.

@@ -98,6 +98,17 @@ func (k *checker) listHolds() (holds []hold) {
 	return sortHolds(holds)
 }
 
+// listSkipHolds returns a hold for the moment at which each keyed tick was skipped, until which it has blocked its key. They
+// are not part of listHolds, where a skip would excuse itself.
+func (k *checker) listSkipHolds() (holds []hold) {
+	for _, s := range k.skips {
+		if key := k.findSpec(s.schedule).Key; key != "" {
+			holds = append(holds, hold{key: key, from: s.at, to: s.at})
+		}
+	}
+	return holds
+}
+
 // findGroup returns the group of a subscription, or "" for any other kind.
 func findGroup(kind string) string {
 	if group, _, isSubscription := strings.Cut(kind, ".on."); isSubscription {
@@ -164,7 +175,7 @@ func (k *checker) checkStartsOnTime(holds []hold, messageID, handler string, cau
 	for _, w := range k.findWindows(effects, in, cause.at, r.begin.at) {
 		holds = append(holds, hold{from: w.from, to: w.until})
 	}
-	k.checkWasHeld(sortHolds(holds), r, due+k.findWriteDelay(cause.at))
+	k.checkWasHeld(holds, r, due+k.findWriteDelay(cause.at))
 }
 
 // findWriteDelay returns by how much faults may have delayed a write, and so the backoff or the timer that it begins.
@@ -187,6 +198,7 @@ func (k *checker) checkWasHeld(holds []hold, r *run, due duration) {
 		!k.isSuspect(r) && !k.followsSuspect(r, due)
 	k.countCase()
 	free := due
+	holds = sortHolds(slices.Concat(holds, k.listSkipHolds()))
 	for _, h := range holds { // The run itself is the last hold that counts.
 		isForOthers := h.key != "" && h.key != r.Key+r.group || h.group != "" && h.group != r.group
 		isMailOfOtherKind := r.To != "" && r.Key == "" && h.paused != "" && h.paused != r.handler
@@ -276,7 +288,7 @@ func (k *checker) checkFailovers() {
 				holds = append(holds, hold{from: w.from, to: w.to})
 			}
 		}
-		k.checkWasHeld(sortHolds(holds), next, r.end.at)
+		k.checkWasHeld(holds, next, r.end.at)
 	}
 }
 
