@@ -33,6 +33,7 @@ func TestElectionDoesNotDelayRelease(t *testing.T) {
 				stream, consumer := q.Stream(msgstore.Work), q.Naming.WorkConsumer("k")
 				must(must(l.js.Consumer(t.Context(), stream, consumer)).Next())
 				l.check(q.Start(t.Context()))
+				time.Sleep(2 * time.Second) // A new process defers its first release.
 
 				l.check(q.NC.Publish("$JS.EVENT.ADVISORY.CONSUMER.LEADER_ELECTED."+stream+"."+consumer, nil))
 				time.Sleep(sinceElection) // The election causes a release after 500 ms.

@@ -5,20 +5,28 @@ import (
 	"time"
 )
 
+// releaseEffectDelay is how long a release takes from its naks until its messages are redelivered.
+const releaseEffectDelay = missedReleaseDelay - missedReleaseDelay/claimShare + extendAgainDelay
+
 // releasePlan decides when the responsible node makes a release that some node has requested. It waits for at least a tick
 // to coalesce requests, and lets the previous release take effect first. Each release restarts the shortened deadlines, so
 // releases in quick succession would never take effect. Callers pass the time.
 type releasePlan struct {
 	startAt      time.Time   // when the next release starts, or zero
-	takesEffect  time.Time   // when the deadlines that this node's last release has shortened pass
+	takesEffect  time.Time   // when the deadlines that the last release of any node has shortened pass
 	stoppedPulls []time.Time // when the pull requests that nodes have given up expire, in order
+}
+
+// newReleasePlan assumes that another node has just made a release, because a new process cannot know.
+func newReleasePlan(now time.Time) releasePlan {
+	return releasePlan{takesEffect: now.Add(releaseEffectDelay)}
 }
 
 func (r *releasePlan) isScheduled() bool { return !r.startAt.IsZero() }
 
 // schedule plans a release, or postpones the one that is planned.
 func (r *releasePlan) schedule(now time.Time) {
-	r.startAt = now.Add(max(r.takesEffect.Sub(now), 0) + tickInterval)
+	r.startAt = now.Add(max(r.takesEffect.Sub(now), tickInterval))
 }
 
 // begin reports whether to start the release now. Until end, the time at which it takes effect is only an estimate.
@@ -40,19 +48,13 @@ func (r *releasePlan) end(takesEffect, now time.Time) {
 	}
 }
 
-// noteRelease records that some node has just made a release.
-//
-// If this node's own has not taken effect yet, its deadlines have restarted. While views differ, two nodes are responsible,
-// and they could otherwise restart each other's deadlines for as long as releases are requested.
+// noteRelease records that some node has just made a release. Every node keeps track of that, because the responsibility
+// moves during a rolling deploy, and two nodes have it while their views differ.
 //
 // A scheduled release waits for that one. When a node dies with its server, the release after the election would otherwise
 // replace releaseDelay with missedReleaseDelay.
 func (r *releasePlan) noteRelease(now time.Time) {
-	const nakDelay = missedReleaseDelay - missedReleaseDelay/claimShare
-	if left := r.takesEffect.Sub(now); left > 0 && left < nakDelay {
-		r.takesEffect = now.Add(nakDelay)
-	}
-
+	r.takesEffect = now.Add(max(r.takesEffect.Sub(now), releaseEffectDelay))
 	if r.isScheduled() {
 		r.schedule(now)
 	}

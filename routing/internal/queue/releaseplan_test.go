@@ -19,21 +19,29 @@ func TestReleasePlanChoosesTheStart(t *testing.T) {
 		want time.Duration
 	}{
 		"a request waits for a tick": {want: 500 * ms, play: func(r *releasePlan) { r.schedule(start) }},
-		"another node releases first": {want: 700 * ms, play: func(r *releasePlan) {
+		"another node releases first": {want: 1550 * ms, play: func(r *releasePlan) {
 			r.schedule(start)
 			r.noteRelease(at(200 * ms))
 		}},
-		"the previous release takes effect first": {want: 2500 * ms, play: func(r *releasePlan) {
+		"the previous release was that of another node": {want: 1350 * ms, play: func(r *releasePlan) {
+			r.noteRelease(start)
+			r.schedule(at(200 * ms))
+		}},
+		"the process has just started": {want: 1350 * ms, play: func(r *releasePlan) {
+			*r = newReleasePlan(start)
+			r.schedule(at(200 * ms))
+		}},
+		"the previous release takes effect first": {want: 2000 * ms, play: func(r *releasePlan) {
 			release(r)
 			r.schedule(at(800 * ms))
 		}},
-		"a request during a release": {want: 2500 * ms, play: func(r *releasePlan) {
+		"a request during a release": {want: 2000 * ms, play: func(r *releasePlan) {
 			r.schedule(start)
 			r.begin(at(500 * ms))
 			r.schedule(at(600 * ms))
 			r.end(at(2000*ms), at(750*ms))
 		}},
-		"another node restarts the deadlines": {want: 3250 * ms, play: func(r *releasePlan) {
+		"another node restarts the deadlines": {want: 2850 * ms, play: func(r *releasePlan) {
 			release(r)
 			r.noteRelease(at(1500 * ms))
 			r.schedule(at(1600 * ms))
