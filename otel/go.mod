@@ -3,7 +3,7 @@ module github.com/catga/catga-go/otel
 go 1.27.0
 
 require (
-	github.com/catga/catga-go v0.0.0-20270109203641-e45aec9c81db
+	github.com/catga/catga-go v0.0.0-20270109232146-d5c0bd492d7b
 	github.com/nats-io/nats.go v1.56.0
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/metric v1.48.0

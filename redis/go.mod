@@ -3,7 +3,7 @@ module github.com/catga/catga-go/redis
 go 1.27.0
 
 require (
-	github.com/catga/catga-go v0.0.0-20270109203641-e45aec9c81db
+	github.com/catga/catga-go v0.0.0-20270109232146-d5c0bd492d7b
 	github.com/nats-io/nats.go v1.56.0
 	github.com/redis/go-redis/v9 v9.24.1
 	go.uber.org/goleak v1.3.0

@@ -3,7 +3,7 @@ module github.com/catga/catga-go/cmd/catga
 go 1.27.0
 
 require (
-	github.com/catga/catga-go v0.0.0-20270109203641-e45aec9c81db
+	github.com/catga/catga-go v0.0.0-20270109232146-d5c0bd492d7b
 	github.com/nats-io/jwt/v2 v2.9.1
 	github.com/nats-io/nats-server/v2 v2.15.4
 	github.com/nats-io/nats.go v1.56.0
