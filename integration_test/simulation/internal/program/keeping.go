@@ -28,6 +28,7 @@ func (g *generator) addFlood() {
 		Do: FloodEvents, For: pick(g, 0, 50*Millisecond, 400*Millisecond), Name: string(pick(g, faults...)),
 		After: Duration(g.IntN(3000)) * Millisecond,
 	}
+	p.Disk = p.Disk || Verb(op.Name) == RestartServer
 	p.Ops = append(p.Ops, op)
 }
 
