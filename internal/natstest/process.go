@@ -3,7 +3,6 @@ package natstest
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"net/http"
@@ -277,87 +276,4 @@ func (s *Server) WaitReady(t testing.TB) {
 			SetupFailedf(t, "natstest: server %s is not healthy after %v:\n%s", s.name, ready, s.log)
 		}
 	}
-}
-
-// Cluster is a JetStream cluster of nats-server processes.
-type Cluster struct {
-	Servers []*Server
-	routes  []routeProxy // set by StartPartitionable
-}
-
-// StartCluster starts a cluster of n servers and returns when JetStream accepts writes.
-func StartCluster(t testing.TB, n int, opts ...Option) *Cluster {
-	t.Helper()
-	Scenario(t)
-	ports := freePorts(t, n)
-	var routes []string
-	for _, p := range ports {
-		routes = append(routes, fmt.Sprintf("nats://127.0.0.1:%d", p))
-	}
-	c := &Cluster{}
-	for i := range n {
-		s := newServer(t, fmt.Sprintf("s%d", i+1), append([]Option{
-			Args("-cluster_name", "test", "-cluster", routes[i], "-routes", strings.Join(routes, ",")),
-			ConfigText("cluster { no_advertise: true }"),
-		}, opts...)...)
-		s.start(t)
-		c.Servers = append(c.Servers, s)
-	}
-	c.waitComplete(t)
-	return c
-}
-
-// waitComplete waits until every server is healthy and can host streams.
-func (c *Cluster) waitComplete(t testing.TB) {
-	t.Helper()
-	for _, s := range c.Servers {
-		s.WaitReady(t)
-	}
-	for end := time.Now().Add(ready); !c.complete(); {
-		if time.Now().After(end) {
-			SetupFailedf(t, "natstest: not all of %d servers take streams after %v", len(c.Servers), ready)
-		}
-		time.Sleep(10 * time.Millisecond) // The servers announce this in no event.
-	}
-}
-
-// complete reports whether the leader can place streams on all servers. Each server is healthy before
-// it knows that the others are.
-func (c *Cluster) complete() bool {
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Second}
-	for _, s := range c.Servers {
-		resp, err := client.Get(s.MonitorURL() + "/jsz")
-		if err != nil {
-			continue
-		}
-		var info struct {
-			Meta struct {
-				Leader   string `json:"leader"`
-				Replicas []struct {
-					Offline bool `json:"offline"`
-				} `json:"replicas"`
-			} `json:"meta_cluster"`
-		}
-		err = json.NewDecoder(resp.Body).Decode(&info)
-		_ = resp.Body.Close()
-		if err != nil || info.Meta.Leader != s.name || len(info.Meta.Replicas) != len(c.Servers)-1 {
-			continue // only the leader lists the others
-		}
-		for _, r := range info.Meta.Replicas {
-			if r.Offline {
-				return false
-			}
-		}
-		return true
-	}
-	return false
-}
-
-// URL returns the URLs of all servers.
-func (c *Cluster) URL() string {
-	var urls []string
-	for _, s := range c.Servers {
-		urls = append(urls, s.URL())
-	}
-	return strings.Join(urls, ",")
 }
