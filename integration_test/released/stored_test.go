@@ -5,6 +5,7 @@ package released_test
 import (
 	"fmt"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"testing"
 	"time"
@@ -86,7 +87,16 @@ func TestStoredDataSurvivesARollback(t *testing.T) {
 	}
 }
 
+// clusterPermits is a semaphore for the runs with three servers. Unlike the other tests, they are CPU-bound, and eight of
+// them on two cores starve each other's elections.
+var clusterPermits = make(chan struct{}, runtime.GOMAXPROCS(0))
+
 func restartOnStoredData(t *testing.T, servers int, from, to *version) {
+	if servers > 1 {
+		clusterPermits <- struct{}{}
+		t.Cleanup(func() { <-clusterPermits }) // This runs after the processes have been killed.
+	}
+
 	api := min(from.api, to.api)
 	dir, addrs := t.TempDir(), natstest.Addrs(t, 6)
 	startAll := func(bin string, hold bool) (nodes []*process) {
