@@ -76,14 +76,15 @@ func (k *checker) listStillProbes() []probe {
 			sent, due := sinceEpoch(m.Sent), sinceEpoch(m.Due)
 			return from <= sent && sent <= to || !m.Due.IsZero() && from <= due && due <= to
 		}
+		isSkipping := func(s skip) bool { return from <= s.at && s.at <= to }
 		isOpen := func(c *call) bool { return !c.Do.IsCore() && c.begin.at <= to && k.settledAt(c) >= from }
 		// Overview counts the broadcasts that wait, and Queued does not list them.
 		hidesBacklog := func(c *call) bool {
 			return c.To == program.Everyone && c.begin.at <= to && p.counts.kinds[c.Kind].Waiting > 0
 		}
 		return p.counts == nil || from <= k.Late || k.allows(delay, anyMember, from, to) ||
-			slices.ContainsFunc(p.counts.queued, isMoving) || slices.ContainsFunc(k.calls, isOpen) ||
-			slices.ContainsFunc(k.calls, hidesBacklog)
+			slices.ContainsFunc(p.counts.queued, isMoving) || slices.ContainsFunc(k.skips, isSkipping) ||
+			slices.ContainsFunc(k.calls, isOpen) || slices.ContainsFunc(k.calls, hidesBacklog)
 	})
 }
 
