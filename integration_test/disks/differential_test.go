@@ -23,7 +23,7 @@ import (
 
 // The differential test compares the check of the files with the recovery of a plain nats-server. In each round, a process
 // starts a standalone server, runs a seeded workload, and stops or is killed. A plain server then recovers a copy of the
-// directory. If that has everything, the next start must raise no alarm, and must have everything too.
+// directory. If that has everything, the next start must raise no false alarm, and must have everything too.
 
 // roundsPerDir bounds the size of a store, which is copied in each round.
 const roundsPerDir = 5
@@ -34,7 +34,8 @@ const (
 	wordLacks  = "LACKS"  // what the server lacks after its start
 	wordStep   = "STEP"   // An operation begins.
 	wordStored = "STORED" // stream, sequence number, and whether the message stays
-	wordReset  = "RESET"  // stream, before it is purged or deleted
+	wordPurge  = "PURGE"  // stream, before it is purged
+	wordDelete = "DELETE" // stream, before it is deleted
 )
 
 // expectation is what a stream must have.
@@ -52,7 +53,7 @@ func (all expectations) apply(line string) {
 	var stays bool
 	_, _ = fmt.Sscan(line, &word, &stream, &seq, &stays) // Most words have fewer arguments.
 	switch e := all[stream]; word {
-	case wordReset:
+	case wordPurge, wordDelete:
 		delete(all, stream)
 	case wordStored:
 		if e.LastSeq = seq; stays {
@@ -124,6 +125,7 @@ type round struct {
 	Seed     uint64
 	KillAt   int // the step during which the process is killed; it stops cleanly if it has fewer
 	Expected expectations
+	Deleting string // the stream that the latest step has begun to delete
 }
 
 func newRound(t *testing.T, random *rand.Rand, previous round) round {
@@ -135,7 +137,7 @@ func newRound(t *testing.T, random *rand.Rand, previous round) round {
 }
 
 // run runs the process of a round, and adds its acknowledged writes to the expectations.
-func (r round) run(t *testing.T) {
+func (r *round) run(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*patience)
 	defer cancel()
@@ -149,14 +151,20 @@ func (r round) run(t *testing.T) {
 	var problems, others []string
 	steps, wasKilled := 0, false
 	for lines.Scan() {
-		switch word, _, _ := strings.Cut(lines.Text(), " "); word {
+		switch word, arguments, _ := strings.Cut(lines.Text(), " "); word {
 		case wordAlarm, wordLacks:
-			problems = append(problems, lines.Text())
+			if !r.isSettledDeletion(arguments) {
+				problems = append(problems, lines.Text())
+			}
 		case wordStep:
+			r.Deleting = ""
 			if steps++; steps > r.KillAt && !wasKilled {
 				wasKilled = cmd.Process.Kill() == nil
 			}
-		case wordStored, wordReset:
+		case wordDelete:
+			r.Deleting = arguments
+			r.Expected.apply(lines.Text())
+		case wordStored, wordPurge:
 			r.Expected.apply(lines.Text())
 		default:
 			others = append(others, lines.Text())
@@ -172,8 +180,14 @@ func (r round) run(t *testing.T) {
 	}
 }
 
+// isSettledDeletion reports whether a warning is about the deletion that the last kill has interrupted. A plain server
+// recovers nothing of that stream, while Start completes or undoes the deletion, and says so.
+func (r *round) isSettledDeletion(warning string) bool {
+	return strings.Contains(warning, "interrupted by a crash") && strings.Contains(warning, "/streams/"+r.Deleting+" ")
+}
+
 // recoverPlain returns what a plain nats-server lacks after it has recovered a copy of the directory.
-func (r round) recoverPlain(t *testing.T) error {
+func (r *round) recoverPlain(t *testing.T) error {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "copy")
 	must(0, os.CopyFS(dir, os.DirFS(r.Dir)))

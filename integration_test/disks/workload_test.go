@@ -32,7 +32,7 @@ const (
 	maxStore      = 1 << 40
 )
 
-func (r round) encode() string { return roundVariable + "=" + string(must(json.Marshal(r))) }
+func (r *round) encode() string { return roundVariable + "=" + string(must(json.Marshal(r))) }
 
 // decodeRound returns the round that this process must play, if any.
 func decodeRound() (r round, ok bool) {
@@ -50,7 +50,7 @@ func (alarmLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func (r round) play(t *testing.T) {
+func (r *round) play(t *testing.T) {
 	time.Sleep(time.Duration(r.Number) * 24 * time.Hour) // Each process begins at the same fake time.
 	cfg := embedded.Config{Dir: r.Dir, EncryptionKey: r.Key, MaxStore: maxStore, Log: slog.New(slog.NewTextHandler(alarmLog{}, nil))}
 	if r.IsLazy {
@@ -184,10 +184,10 @@ func (w *workload) reset() {
 	stream, config := w.pickStream()
 	switch w.random.IntN(4) {
 	case 0:
-		fmt.Println(wordReset, config.Name)
+		fmt.Println(wordDelete, config.Name)
 		must(0, w.js.DeleteStream(w.ctx, config.Name))
 	case 1:
-		fmt.Println(wordReset, config.Name)
+		fmt.Println(wordPurge, config.Name)
 		must(0, stream.Purge(w.ctx))
 	default:
 		must(0, stream.Purge(w.ctx, jetstream.WithPurgeSubject(config.Name+".brief.*")))
